@@ -39,7 +39,10 @@ const ARROWS: &[(&str, &str)] = &[
         "cloud-sync",
         "alarm-codes door edge-site kafka-wire settings uplink",
     ),
-    ("rules", "door edge-site kafka-wire routes settings uplink"),
+    (
+        "rules",
+        "door edge-site history kafka-wire routes settings uplink",
+    ),
     (
         "sinks",
         "alarm-codes door durable edge-site host kafka-wire routes settings uplink",
@@ -133,6 +136,8 @@ const CORES: &[&str] = &[
     "edge-broker/rules/src/config",
     "edge-broker/rules/src/engine",
     "edge-broker/rules/src/expr",
+    "edge-broker/rules/src/last_values/table",
+    "edge-broker/rules/src/sparkplug",
     "edge-broker/sinks/src/archive/index/rows",
     "edge-broker/sinks/src/archive/name",
     "edge-broker/sinks/src/archive/object",
@@ -141,6 +146,7 @@ const CORES: &[&str] = &[
     "edge-broker/sinks/src/archive/writer",
     "edge-broker/sinks/src/http/body",
     "edge-broker/sinks/src/http/influx",
+    "edge-broker/sinks/src/http/omissions",
     "edge-broker/sinks/src/http/poster",
     "edge-broker/sinks/src/line",
     "edge-broker/sinks/src/schedule",

@@ -166,6 +166,11 @@ pub const SCENARIOS: &[Scenario] = &[
         run: acting::run,
     },
     Scenario {
+        name: "rules",
+        about: "the CPU that 1 to 50 rules add to a flood",
+        run: acting::flood::run,
+    },
+    Scenario {
         name: "connections",
         about: "resident memory with ten thousand connections, half open to busy",
         run: connections::run,

@@ -1,9 +1,14 @@
 //! Rules that publish, and their timers, as subscribers see them.
 
+mod alarms;
 mod delay;
 mod expiry;
+mod latest;
+mod lists;
+mod own_time;
 mod recipes;
 mod results;
+mod sparkplug;
 mod warnings;
 
 use std::thread::sleep;
@@ -22,6 +27,13 @@ use test_support::{
 const FAN: &str = include_str!("../../configs/fan.toml");
 const WATCHDOG: &str = include_str!("../../configs/watchdog.toml");
 const OPEN_DOOR: &str = include_str!("../../configs/open-door.toml");
+
+/// An alarm never expires, so this spells the rule of `OPEN_DOOR` out.
+fn open_door_that_expires(expiry_s: u32) -> String {
+    let deadband = "deadband = { \"payload = 'open'\" = 0 }\nheartbeat_s = 0";
+    let keys = format!("{deadband}\nretain = true\nexpiry_s = {expiry_s}\npayload = ");
+    OPEN_DOOR.replace("alarm = ", &keys)
+}
 
 /// A data folder and clocks that outlast a gateway.
 struct Machine {
@@ -214,7 +226,7 @@ fn an_output_that_is_skipped_leaves_the_deadband_alone() {
     let gateway = Setup::fresh().config(&rule("r", publish, &keys)).start();
     gateway.command("topic set mqtt max.message.bytes=2000");
     let line = |to: &str| format!(r#"in {{"on":1,"v":2,"to":"{to}"}}"#);
-    for to in ["p", "#", "\\u0001", &"/".repeat(300), &"x".repeat(1000)] {
+    for to in ["p", &"/".repeat(300), &"x".repeat(1000)] {
         send(&gateway, &[&line(to)]);
     }
     send(
@@ -223,7 +235,7 @@ fn an_output_that_is_skipped_leaves_the_deadband_alone() {
     );
     feed(&gateway, &[&line("b"), &format!("second/{}", line("c"))]);
     assert_eq!(stored(&gateway, "out/"), ["b 2"]);
-    await_note(&gateway, "8 messages skipped");
+    await_note(&gateway, "6 messages skipped");
 }
 
 #[test]
@@ -319,11 +331,9 @@ fn a_sensor_that_dies_in_a_power_cut_is_reported_once_and_a_healthy_one_never() 
     );
 }
 
-#[test]
-fn an_open_door_is_reported_after_a_minute_unless_it_is_closed() {
-    needs_uptime!();
+fn open_and_close_doors(config: &str) -> (Machine, Gateway) {
     let machine = Machine::new();
-    let gateway = machine.start(OPEN_DOOR);
+    let gateway = machine.start(config);
     let mut panel = Subscriber::new(gateway.mqtt(), &["alarm/#"]);
     let expected = ["alarm/door/a false", "alarm/door/b true"];
     feed(&gateway, &["door/a closed"]);
@@ -337,9 +347,21 @@ fn an_open_door_is_reported_after_a_minute_unless_it_is_closed() {
     feed(&gateway, &["door/c open", "door/a open"]);
     assert_eq!(stored(&gateway, "alarm/door/"), ["a false", "b true"]);
     assert_eq!(tried(&gateway, "open-door"), expected);
+    (machine, gateway)
+}
 
+#[test]
+fn an_open_door_is_reported_after_a_minute_unless_it_is_closed() {
+    needs_uptime!();
+    open_and_close_doors(OPEN_DOOR);
+}
+
+#[test]
+fn an_expired_message_ends_a_hold_and_starts_none() {
+    needs_uptime!();
+    let (machine, gateway) = open_and_close_doors(&open_door_that_expires(0));
     machine.leave_backlog(gateway, &["door/a closed", "door/d open"]);
-    let gateway = machine.start(&OPEN_DOOR.replace("expiry_s = 0", "expiry_s = 60"));
+    let gateway = machine.start(&open_door_that_expires(60));
     await_note(&gateway, "2 messages expired");
     machine.pass(60);
     feed(&gateway, &["other 1"]);
@@ -397,6 +419,39 @@ fn check_config_gives_the_line_of_a_mistake_and_an_example() {
         ("topic", "hold_s = 9", 5, "threshold there from where"),
         ("topic", "silence_s = 9", 5, "payload = \"silent\""),
         ("topic", "payload = 'silent'", 1, "silence_s = 300"),
+        ("topic", "clear = 'payload'", 5, "needs alarm"),
+        (
+            "",
+            "select = 'key'\nalarm = 'payload'",
+            5,
+            "does not go with alarm",
+        ),
+        ("", "expiry_s = 9\nalarm = 'payload'", 5, "never expires"),
+        (
+            "",
+            "alarm = 'latest(topic)'",
+            5,
+            "begins with a fixed level",
+        ),
+        (
+            "",
+            "alarm = \"latest('a' || key)\"",
+            5,
+            "begins with a fixed level",
+        ),
+        ("", "alarm = \"latest('$SYS/' || key)\"", 5, "a leading $"),
+        (
+            "topic",
+            "window_from = '06:00'\nwindow_s = 7000",
+            5,
+            "divides a day",
+        ),
+        (
+            "topic",
+            "window_from = '6 am'\nwindow_s = 60",
+            5,
+            "\"06:00\"",
+        ),
         ("'a/' || payload", "silence_s = 9\npayload = '1'", 4, "key"),
     ] {
         std::fs::write(&file, rule("r", publish, keys)).unwrap();

@@ -165,13 +165,16 @@ fn a_list_becomes_one_message_for_each_element_up_to_its_limits() {
         (list(1000, 1, 0), 1000),
         (list(1000, 1, 0), 0),
         (list(0, 1, 0), 0),
-        (list(1001, 2, 0), 0),
-        (list(1, 1, 0), 0),
-        (list(100, 2, 10_000), 0),
+        (list(2000, 2, 0), 2000),
+        (json!({ "values": vec![0; 10_001] }).to_string(), 0),
+        (list(1, 2, 0), 0),
         (r#"{"values":7}"#.to_owned(), 0),
     ] {
         publish(&gateway, &[&format!("plant/a {payload}")]);
-        expected.extend(vec![r#"{"v":1,"note":""}"#.to_owned(); elements]);
+        expected.extend(vec![
+            format!(r#"{{"v":{},"note":""}}"#, elements / 1000);
+            elements
+        ]);
     }
     let written = gateway.values("out");
     assert_eq!(written.len(), expected.len());
@@ -190,7 +193,7 @@ fn a_list_becomes_one_message_for_each_element_up_to_its_limits() {
 
     let thinning = "each = 'payload.values'\nkey = 'item.id'\ndeadband = { item.v = 0 }";
     let gateway = with_rule(thinning).start();
-    let long = list(1001, 2, 0);
+    let long = list(1, 2, 0).replace("[", &format!("[{}", "0,".repeat(10_000)));
     for payload in [&list(1, 1, 0), &long, &list(1, 1, 0)] {
         publish(&gateway, &[&format!("plant/a {payload}")]);
     }
@@ -232,18 +235,19 @@ fn changes_and_summaries_cross_one_bridge_on_their_own_topics() {
 }
 
 #[test]
-fn a_value_that_is_no_mqtt_topic_leaves_the_topic_of_the_input() {
+fn a_value_that_is_no_mqtt_topic_is_encoded_or_leaves_the_topic_of_the_input() {
     let gateway = with_rule("plain_text = true\nmqtt_topic = 'payload'").start();
     let long = format!("plant/a {}", "x".repeat(1025));
+    let odd = r#"plant/a "K1+M1\u0001 50%, ü $""#;
     publish(
         &gateway,
-        &["plant/a b/#", "plant/a $SYS/b", &long, "plant/a b"],
+        &["plant/a b/#", "plant/a $SYS/b", odd, &long, "plant/a b"],
     );
     assert_eq!(
         output(&gateway, "out", "%m"),
-        ["plant/a", "plant/a", "plant/a", "b"]
+        ["b/%23", "%24SYS/b", "K1%2BM1%01 50%, ü $", "plant/a", "b"]
     );
-    assert_eq!(gateway.json("rule try out")["mistyped"], 3);
+    assert_eq!(gateway.json("rule try out")["mistyped"], 1);
 }
 
 #[test]

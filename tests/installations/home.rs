@@ -49,12 +49,12 @@ fn the_guide_also_works_after_getting_started() {
 #[test]
 fn the_files_have_the_recipes_of_the_manual() {
     let rule = |name: &str| recipe("docs/rules.md", "toml", &format!("name = \"{name}\""));
-    for name in ["states", "climate", "hot", "fan", "watchdog"] {
+    for name in ["states", "climate", "oven", "fan", "watchdog"] {
         assert_has_recipe(FILE, &rule(name));
     }
     // The manual asks for this change beside the routes for Zigbee2MQTT.
     for name in ["leak", "hall", "button"] {
-        let moved = rule(name).replace("from = \"mqtt\"", "from = \"zigbee\"");
+        let moved = rule(name).replace("\nwhere", "\nfrom = \"zigbee\"\nwhere");
         assert_has_recipe(FILE, &moved);
     }
     assert_has_recipe(FILE, &recipe("docs/concepts.md", "toml", "store_qos0"));

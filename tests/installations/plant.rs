@@ -316,7 +316,7 @@ impl Plant {
 #[test]
 fn the_guide_has_the_recipes_of_the_manual() {
     for (page, words) in [
-        ("docs/rules.md", "name = \"hot\""),
+        ("docs/rules.md", "name = \"oven\""),
         ("docs/rules.md", "name = \"fan\""),
         ("docs/http-uplink.md", "topics = [\"orders\"]"),
         ("docs/kafka-clients.md", "[[kafka.listener]]"),

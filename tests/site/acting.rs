@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use test_support::bridged::{Subscriber, publish_numbers, publisher};
+use test_support::clock::wall_ms;
 use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, all_may_fail, both_vote, by_role, leads, raises};
+use test_support::sparkplug::{Metric, born, data, payload};
 use test_support::{assert_contains_all, eventually, proved, wait_until};
 
 use crate::updating::{Version, start};
@@ -56,6 +58,90 @@ fn each_output_is_stored_once_across_two_takeovers() {
 #[test]
 fn each_output_is_stored_once_across_twenty_takeovers() {
     each_output_is_stored_once(20);
+}
+
+/// Rules with every kind of state: births, progress in a list, counters, last values and an alarm.
+const PLANT: &str = r#"
+[[rule]]
+name = "sums"
+to = "sums"
+decode = "sparkplug"
+each = "payload.metrics"
+where = "topic_level(3) = 'NDATA'"
+key = "item.name"
+timestamp = "item.timestamp"
+window_s = 1
+select = "increase(item.value) AS grown, last(latest('round')) AS round"
+
+[[rule]]
+name = "high"
+decode = "sparkplug"
+each = "payload.metrics"
+key = "item.name"
+alarm = "item.value % 30 = 10"
+clear = "item.value % 30 = 0"
+
+[[route]]
+filter = "alarm/#"
+topic = "alarms"
+"#;
+
+#[test]
+fn the_state_of_a_plants_rules_is_taken_over_exactly() {
+    const METRICS: usize = 1500;
+    let network = Network::new();
+    let start = |number| network.start(number, PLANT);
+    let mut gateways = Vec::from(network.site::<3>(start));
+    let names = Vec::from_iter((0..METRICS).map(|at| format!("m{at}")));
+    let since_ms = (wall_ms() / 1000 - 100) * 1000;
+    for round in 0..4 {
+        let at = eventually("a leader", AGREED, || gateways.iter().position(leads));
+        all_may_fail(&gateways[at], 3);
+        let mut node = publisher(gateways[at].mqtt());
+        if round == 0 {
+            let birth = Vec::from_iter((0..).zip(&names).map(|(alias, name)| born(name, alias)));
+            node.publish_acked("spBv1.0/g/NBIRTH/n", &payload(&birth));
+        }
+        let reading = |alias| Metric {
+            timestamp_ms: Some(since_ms + i64::from(round) * 1000),
+            ..data(alias, round * 10)
+        };
+        node.publish_acked("round", round.to_string().as_bytes());
+        node.publish_acked(
+            "spBv1.0/g/NDATA/n",
+            &payload(&Vec::from_iter((0..METRICS as u64).map(reading))),
+        );
+        if matches!(round, 1 | 2) {
+            // The kill comes before, within or after the steps of the list.
+            std::thread::sleep(Duration::from_millis(fastrand::u64(..200)));
+            gateways.remove(at).kill9();
+            wait_until("a takeover", AGREED, || gateways.iter().any(leads));
+            gateways.insert(at, start(at as u8 + 1));
+        }
+    }
+    let for_each_metric = |texts: [&str; 3]| {
+        let of_text = |text| names.iter().map(move |name| format!("{name} {text}"));
+        Vec::from_iter(texts.into_iter().flat_map(of_text))
+    };
+    let outputs = |topic: &str, prefix: &str| {
+        let all = gateways[0].log_now(topic).into_iter().flatten();
+        let shown =
+            all.filter_map(|it| Some(format!("{} {}", it.key.strip_prefix(prefix)?, it.value)));
+        Some(Vec::from_iter(shown)).filter(|it| it.len() >= 3 * METRICS)
+    };
+    let sums = [
+        r#"{"grown":0,"round":0}"#,
+        r#"{"grown":10,"round":1}"#,
+        r#"{"grown":10,"round":2}"#,
+    ];
+    // The rows of the last round follow only after a minute.
+    let written = eventually("all sums", AGREED, || outputs("sums", ""));
+    assert!(written[..3 * METRICS] == for_each_metric(sums));
+    let alarms = eventually("all alarms", AGREED, || outputs("alarms", "alarm/high/"));
+    assert!(alarms == for_each_metric(["false", "true", "false"]));
+    proved!(
+        "rules with births, lists, counters and last values came through 2 kills of the leader"
+    );
 }
 
 #[test]

@@ -43,6 +43,7 @@ pub mod settle;
 pub mod shim;
 pub mod site;
 pub mod small_disk;
+pub mod sparkplug;
 pub mod tools;
 pub mod transaction;
 pub mod tunnel;

@@ -3,7 +3,7 @@
 use door::background;
 use host::failure::Failure;
 use host::nearest::suggest;
-use rules::{RuleConfig, Trial};
+use rules::{RuleConfig, Trial, TrialScope};
 use serde::{Deserialize, Serialize};
 use smol::lock::Semaphore;
 use smol::stream::{self, Stream};
@@ -20,10 +20,9 @@ pub struct TrialRequest {
     pub name: String,
     /// The rule's configuration. `None` means that of the running rule with this name.
     pub rule: Option<RuleConfig>,
-    /// The wall-clock time at which the period begins.
-    pub since_ms: i64,
-    /// The number of messages to show.
-    pub samples: usize,
+    /// The period, and how much of the output to show.
+    #[serde(flatten)]
+    pub scope: TrialScope,
 }
 
 /// One line of the gateway's answer.
@@ -32,7 +31,7 @@ pub enum TrialLine {
     /// The percentage that is done.
     Progress(u64),
     /// The last line.
-    Done(Result<Trial, String>),
+    Done(Box<Result<Trial, String>>),
 }
 
 /// Starts the trial and streams its output. Dropping the stream cancels the trial.
@@ -41,17 +40,15 @@ pub(crate) fn lines(
     request: &TrialRequest,
 ) -> Result<impl Stream<Item = TrialLine> + Send + use<>, Failure> {
     let rule = choose(app, request)?;
-    let period = (request.since_ms, request.samples);
+    let (rules, scope) = (app.rules.clone(), request.scope.clone());
     let busy = || Failure::refused("another rule is being tried").fix("wait until that ends");
-    let (permit, site) = (RUNNING.try_acquire().ok_or_else(busy)?, app.site.clone());
+    let permit = RUNNING.try_acquire().ok_or_else(busy)?;
     let (sender, lines) = smol::channel::bounded(1);
-    let routes = app.broker.routes_at(u64::MAX);
-    let publisher = app.broker.rule_publisher();
     let task = background::spawn(async move {
         let on_progress = |percent| drop(sender.try_send(TrialLine::Progress(percent)));
-        let done = rules::try_on_log(&site, &routes, &publisher, &rule, period, &on_progress).await;
+        let done = rules.try_on_log(&rule, &scope, &on_progress).await;
         drop(permit);
-        let _ = sender.send(TrialLine::Done(done)).await;
+        let _ = sender.send(TrialLine::Done(Box::new(done))).await;
     });
     Ok(stream::unfold((lines, task), |(lines, task)| async move {
         Some((lines.recv().await.ok()?, (lines, task)))

@@ -35,6 +35,11 @@ alarms! {
          although its server answers.",
         "None; the messages wait.",
         "Fix the cause that the alarm names, forward less, or raise the key.";
+    UplinkNoFields = "uplink.no_fields", Warning, ShownWith("uplink"),
+        "Since its start, an uplink to [InfluxDB](http-uplink.md#influxdb) has had messages, and \
+         none of them had a field.",
+        "None. InfluxDB stays empty.",
+        "Decode the payloads with a [rule](rules.md), and give the uplink that rule's topic.";
     UplinkAbandoned = "uplink.abandoned", Failure, ShownWith("uplink"),
         "After a change of the configuration, messages that waited for an uplink will not be \
          sent.",

@@ -7,6 +7,12 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
+/// Whether MQTT clients may close their connection for this character (MQTT 5 §1.5.4).
+pub fn is_refused_in_mqtt(letter: char) -> bool {
+    let code = u32::from(letter);
+    letter.is_control() || matches!(code, 0xfdd0..=0xfdef) || code & 0xfffe == 0xfffe
+}
+
 /// Escapes text for a single line of a terminal or the log, as in `a\nb\u{1b}[2J`.
 pub fn escape(text: &str) -> Cow<'_, str> {
     escape_as(text, Syntax::Line)

@@ -150,8 +150,9 @@ impl Index {
         for frame in frames {
             let how = (&everywhere(), Direction::Forwards);
             let _ = all.visit_frame(frame, how, &mut tally, &mut |found| {
-                earliest_ms = earliest_ms.min(found.time_ms);
-                latest_ms = latest_ms.max(found.time_ms);
+                let own_ms = found.view.claimed_time_ms().unwrap_or(found.time_ms);
+                earliest_ms = earliest_ms.min(found.time_ms).min(own_ms);
+                latest_ms = latest_ms.max(found.time_ms).max(own_ms);
                 self.add_record(number as u32, found, all.snapshot.site());
                 ControlFlow::Continue(())
             });

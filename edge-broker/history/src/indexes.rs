@@ -3,9 +3,9 @@
 //! Readers never write a file. They scan a sealed slice whose index is missing, damaged or
 //! outdated, and [`Upkeep`] makes that index when the gateway is idle.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::{Range, RangeInclusive};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use door::{background, lock};
@@ -22,6 +22,9 @@ pub(crate) const UNUSED_MAX: Duration = Duration::from_secs(300);
 /// Fewer frames than this are read faster than the newest slice is indexed.
 const INDEXED_FRAMES_MIN: u64 = 256;
 
+/// Most questions are about the last hours, so the indexes of this many slices stay in memory.
+const DECODED_MAX: usize = 3;
+
 /// Nothing is indexed while slices fill up faster than this.
 const QUIET_MIN: Duration = Duration::from_secs(5);
 /// The wait after an index could not be made.
@@ -35,7 +38,18 @@ struct Growing {
     used: Instant,
 }
 
+/// The index of a sealed slice, as it was read from its file.
+struct Decoded {
+    slice: SliceSpan,
+    routes: u32,
+    index: Arc<Index>,
+    used: Instant,
+    _held: Held,
+}
+
 pub(crate) struct Indexes {
+    /// The newest of those that readers have needed, by their first frame.
+    decoded: Mutex<BTreeMap<u64, Decoded>>,
     growing: Mutex<(Option<Growing>, Held)>,
     /// The slices in whose files a reader has found a fault.
     faulty: Mutex<HashSet<u64>>,
@@ -45,6 +59,7 @@ impl Indexes {
     pub fn new(memory: &Memory) -> Indexes {
         Indexes {
             growing: Mutex::new((None, Held::of(memory.kept()))),
+            decoded: Mutex::default(),
             faulty: Mutex::default(),
         }
     }
@@ -89,10 +104,46 @@ impl Indexes {
         if slice.sealed_at.is_none() {
             return self.inspect_growing(log, slice, snapshot, inspect);
         }
-        match read_index(log, slice, snapshot) {
+        match self.of_sealed(log, slice, snapshot) {
             Some(index) => inspect(&index),
             None => _ = lock(&self.faulty).insert(slice.number),
         }
+    }
+
+    fn of_sealed(
+        &self,
+        log: &dyn StoredLog,
+        slice: &SliceSpan,
+        snapshot: &Snapshot,
+    ) -> Option<Arc<Index>> {
+        let (routes, first) = (snapshot.routes.digest(), *slice.frames.start());
+        if let Some(known) = lock(&self.decoded).get_mut(&first)
+            && (&known.slice, known.routes) == (slice, routes)
+        {
+            known.used = Instant::now();
+            return Some(known.index.clone());
+        }
+        let (index, memory) = (
+            Arc::new(read_index(log, slice, snapshot)?),
+            snapshot.site().memory(),
+        );
+        if index.bytes() <= memory.kept_room() / 8 {
+            let mut held = Held::of(memory.kept());
+            held.set(index.bytes());
+            let mut decoded = lock(&self.decoded);
+            let one = Decoded {
+                slice: slice.clone(),
+                routes,
+                index: index.clone(),
+                used: Instant::now(),
+                _held: held,
+            };
+            decoded.insert(first, one);
+            if decoded.len() > DECODED_MAX {
+                decoded.pop_first();
+            }
+        }
+        Some(index)
     }
 
     fn inspect_growing(
@@ -130,6 +181,7 @@ impl Indexes {
     }
 
     fn forget_if_unused(&self) {
+        lock(&self.decoded).retain(|_, it| it.used.elapsed() <= UNUSED_MAX);
         if let Ok(mut guard) = self.growing.try_lock()
             && (guard.0.take_if(|it| it.used.elapsed() > UNUSED_MAX)).is_some()
         {

@@ -17,7 +17,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use edge_log::{SliceSpan, StoredLog};
-use edge_site::{Held, LogPosition, RETAINED};
+use edge_site::{Held, LogPosition};
 
 pub use self::table::LastValue;
 use self::table::Table;
@@ -111,7 +111,8 @@ fn fold(table: &mut Table, all: &Selection, slice: &SliceSpan) -> Vec<Gap> {
     let mut next = *slice.frames.start();
     let indexes = &snapshot.history.0.indexes;
     indexes.inspect(&*log, slice, snapshot, &mut |index| {
-        if index.each_last(&mut add) {
+        let is_too_new = snapshot.is_rewound && index.through > snapshot.frame;
+        if !is_too_new && index.each_last(&mut add) {
             next = index.through + 1;
         }
     });
@@ -151,11 +152,10 @@ pub struct LastValues {
 
 impl Snapshot {
     /// The last values of the topics that match a filter and sort behind `after`. A value can be
-    /// newer than the snapshot.
+    /// newer than the snapshot, unless that is from [`Snapshot::before`].
     pub fn last_values(&self, filter: Filter, after: Bytes) -> LastValues {
-        let all = self.records(|topic| !topic.is_internal() || &*topic.name == RETAINED);
         LastValues {
-            all: Arc::new(all),
+            all: Arc::new(self.messages_and_retained()),
             filter,
             page: VecDeque::new(),
             after: Some(after),
@@ -220,9 +220,34 @@ impl LastValues {
 
     /// Collects a page. Each slice is a step of its own, so that a scan does not hold a turn.
     async fn collect(&mut self, after: Bytes) -> Result<Table, Stopping> {
+        let history = self.all.snapshot.history.clone();
+        let (mut table, slices) = self.begin_table(after).await?;
+        for slice in slices {
+            let (all, gaps);
+            all = self.all.clone();
+            let step = move || {
+                let gaps = fold(&mut table, &all, &slice);
+                (table, gaps)
+            };
+            (table, gaps) = history.work(step).await;
+            self.gaps.extend(gaps.into_iter().take(1));
+        }
+        Ok(table)
+    }
+
+    /// Returns a table with what the readers share, and the slices that it lacks.
+    async fn begin_table(&self, after: Bytes) -> Result<(Table, Vec<SliceSpan>), Stopping> {
         let (snapshot, history) = (&self.all.snapshot, &self.all.snapshot.history);
         let (all, log) = (self.all.clone(), snapshot.log()?);
+        let (filter, after) = (Some(self.filter.clone()), Some(after));
         let mut cache = history.0.last_values.lock_arc().await;
+        if snapshot.is_rewound {
+            let later = log.slices(snapshot.frame + 1..=u64::MAX);
+            if later.iter().any(|slice| slice.sealed_at.is_some()) {
+                let table = Table::new(filter, after, TOPICS_MAX);
+                return Ok((table, snapshot.slices(&*log, 0)));
+            }
+        }
         let (mut slices, due);
         (cache, slices, due) = history
             .work(move || {
@@ -247,30 +272,14 @@ impl LastValues {
             };
             cache = history.work(add).await;
         }
-        let (filter, after) = (Some(self.filter.clone()), Some(after));
-        let mut table = match cache
-            .0
-            .as_ref()
-            .and_then(|it| Some((it.table.as_ref()?, it)))
-        {
-            Some((shared, known)) => {
-                slices.retain(|slice| !known.slices.contains(&slice.number));
-                Table::new(filter, after, PAGE_TOPICS_MAX).filled_from(shared)
-            }
-            None => Table::new(filter, after, TOPICS_MAX),
+        let Some((shared, known)) =
+            (cache.0.as_ref()).and_then(|it| Some((it.table.as_ref()?, it)))
+        else {
+            return Ok((Table::new(filter, after, TOPICS_MAX), slices));
         };
-        drop(cache);
-        for slice in slices {
-            let (all, gaps);
-            all = self.all.clone();
-            let step = move || {
-                let gaps = fold(&mut table, &all, &slice);
-                (table, gaps)
-            };
-            (table, gaps) = history.work(step).await;
-            self.gaps.extend(gaps.into_iter().take(1));
-        }
-        Ok(table)
+        slices.retain(|slice| !known.slices.contains(&slice.number));
+        let table = Table::new(filter, after, PAGE_TOPICS_MAX).filled_from(shared);
+        Ok((table, slices))
     }
 }
 

@@ -4,6 +4,7 @@
 //! $history, $last ─▶ Feed ───┐
 //! HTTP, last ──────▶ Answer ─┼─▶ Reader ─────┬─▶ an index for each slice ─▶ runs of frames
 //! tail, export, dashboard ───┴─▶ LastValues ─┘
+//! rules ───────────────────────▶ LastValues as of an earlier frame, and then Updates
 //! ```
 //! A [`Reader`] finds the messages of a filter and a period, forwards or backwards. [`LastValues`]
 //! has the last message of each MQTT topic. Both see the log as of one [`Snapshot`], and in its
@@ -21,6 +22,7 @@ mod reader;
 mod recency;
 mod selection;
 mod snapshot;
+mod updates;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,6 +41,7 @@ pub use pointer::Pointer;
 pub use reader::Reader;
 pub use selection::{Direction, Filter, Found, Selection, Visit, go_on_if};
 pub use snapshot::{Snapshot, Stopping};
+pub use updates::{Update, Updates};
 
 /// How many steps of reading run at once. All others wait for their turn.
 const TURNS_MAX: usize = 2;

@@ -149,7 +149,7 @@ impl Reader {
     fn begin(&mut self, log: &dyn StoredLog) {
         let parts = self.selection.parts.iter();
         let starts = Vec::from_iter(parts.map(|(tp, part)| (*tp, part.offsets.start)));
-        let since_ms = self.stored_periods[0].start;
+        let since_ms = (self.stored_periods[0].start).saturating_sub(self.selection.lead_ms());
         let snapshot = &self.selection.snapshot;
         // The frames that only memory has are in no slice.
         let after_slices = || {

@@ -4,10 +4,10 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use edge_site::{
-    CommittedFrame, Correction, LogPosition, RecordBatch, RecordView, Site, Topic, TopicPartition,
-    Unpacked, corrected_ms,
+    CommittedFrame, Correction, LogPosition, RETAINED, RecordBatch, RecordView, Site, Topic,
+    TopicPartition, Unpacked, corrected_ms,
 };
-use routes::View;
+use routes::{AHEAD_MS_MAX, View};
 use rustc_hash::FxHashMap;
 
 use crate::recency::Recency;
@@ -59,6 +59,8 @@ pub struct Found<'a> {
     /// Its place in the log.
     pub position: LogPosition,
     /// Its timestamp. For subscribers, that of a clock which was wrong is corrected.
+    pub arrival_ms: i64,
+    /// The same, but for subscribers it is the reading's own time if the record has one.
     pub time_ms: i64,
     /// The record and its meaning.
     pub view: &'a View<'a>,
@@ -161,6 +163,11 @@ impl Snapshot {
     /// Selects the messages that MQTT and HTTP clients may ask for (see `View::is_remembered`).
     pub fn messages(&self) -> Selection {
         self.records(|topic| !topic.is_internal()).for_subscribers()
+    }
+
+    /// Selects the records that can be last values: messages, and the copies of retained ones.
+    pub(crate) fn messages_and_retained(&self) -> Selection {
+        self.records(|topic| !topic.is_internal() || &*topic.name == RETAINED)
     }
 }
 
@@ -266,8 +273,12 @@ impl Selection {
             record.inspect_err(|_| tally.gaps.push(gap())).ok()
         });
         let each = |record: RecordView<'_>| {
-            let time_ms = corrected_ms(&part.corrections, record.offset, record.timestamp_ms);
-            if time_ms < self.period.start || time_ms >= self.period.end && self.has_end() {
+            let view = viewer.view(record);
+            let arrival_ms = corrected_ms(&part.corrections, record.offset, record.timestamp_ms);
+            let time_ms = self.time_of(&view, arrival_ms);
+            let is_outside =
+                time_ms < self.period.start || time_ms >= self.period.end && self.has_end();
+            if is_outside || !self.wants(&part.topic, &view) {
                 return ControlFlow::Continue(());
             }
             let position = LogPosition {
@@ -275,13 +286,10 @@ impl Selection {
                 partition,
                 offset: record.offset,
             };
-            let view = viewer.view(record);
-            if !self.wants(&view) {
-                return ControlFlow::Continue(());
-            }
             let found = Found {
                 topic: &part.topic,
                 position,
+                arrival_ms,
                 time_ms,
                 view: &view,
                 frame,
@@ -294,11 +302,32 @@ impl Selection {
         }
     }
 
+    fn time_of(&self, view: &View<'_>, arrival_ms: i64) -> i64 {
+        if !self.is_for_subscribers {
+            return arrival_ms;
+        }
+        view.own_time_ms(arrival_ms).unwrap_or(arrival_ms)
+    }
+
+    /// How much earlier than its time a selected record can have arrived.
+    pub(crate) fn lead_ms(&self) -> i64 {
+        if self.is_for_subscribers {
+            AHEAD_MS_MAX
+        } else {
+            0
+        }
+    }
+
     fn has_end(&self) -> bool {
         self.period.end < i64::MAX
     }
 
-    fn wants(&self, view: &View<'_>) -> bool {
+    fn wants(&self, topic: &Topic, view: &View<'_>) -> bool {
+        // The tombstone of a retained message has only a key.
+        if self.is_for_subscribers && topic.is_internal() && view.record.value.is_none() {
+            let topic = view.record.key.unwrap_or_default();
+            return self.filter.as_ref().is_none_or(|it| it.matches(topic));
+        }
         let matches = |filter: &Filter| view.topic().is_some_and(|topic| filter.matches(topic));
         self.filter.as_ref().is_none_or(matches)
             && (!self.is_for_subscribers || view.is_remembered())

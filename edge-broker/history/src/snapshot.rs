@@ -25,6 +25,8 @@ pub struct Snapshot {
     pub(crate) history: History,
     /// The last frame that is visible.
     pub(crate) frame: u64,
+    /// Whether later frames must not even show in last values.
+    pub(crate) is_rewound: bool,
     pub(crate) topics: Arc<TopicTable>,
     pub(crate) routes: Arc<Routes>,
     /// The partition, the producer and the first offset of each open transaction.
@@ -62,6 +64,7 @@ impl History {
         Snapshot {
             history: self.clone(),
             frame: u64::MAX,
+            is_rewound: false,
             topics: self.site().topics(),
             routes: (self.0.routes)(),
             open: Arc::new([]),
@@ -70,6 +73,13 @@ impl History {
 }
 
 impl Snapshot {
+    /// The log as it was before a frame, as far as retention has left it.
+    pub fn before(mut self, frame: u64) -> Snapshot {
+        self.frame = self.frame.min(frame.saturating_sub(1));
+        self.is_rewound = true;
+        self
+    }
+
     pub(crate) fn site(&self) -> &Site {
         self.history.site()
     }

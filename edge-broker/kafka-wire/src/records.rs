@@ -29,6 +29,20 @@ impl RecordsBytes {
         RecordViews::new(self.header, &self.bytes)
     }
 
+    /// Like `views`, and gives each record its place for [`RecordsBytes::view_at`].
+    pub fn placed_views(
+        &self,
+    ) -> impl Iterator<Item = (usize, Result<RecordView<'_>, BatchError>)> {
+        let mut views = self.views();
+        std::iter::from_fn(move || Some((self.bytes.len() - views.bytes_left(), views.next()?)))
+    }
+
+    /// The record at a place that [`RecordsBytes::placed_views`] has given.
+    #[must_use]
+    pub fn view_at(&self, place: usize) -> Option<RecordView<'_>> {
+        RecordView::read(&mut Cursor::new(self.bytes.get(place..)?), &self.header).ok()
+    }
+
     /// Iterates over owned records, which are slices of these bytes.
     #[must_use]
     pub fn into_records(self) -> Records {

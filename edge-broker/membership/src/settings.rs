@@ -6,6 +6,9 @@ settings::settings! {
         name: String = String::new(), Name,
             "The name of this site, made of a-z, 0-9 and hyphens. It is shown by status, and \
              replaces {site} in other keys. If it is empty, the node id is used.", needs restart;
+        time_zone: String = String::new(), Text,
+            "The time zone in which rules know the time of day, such as \"Europe/Berlin\". If it \
+             is empty, that of the machine is used.";
         listen: String = ":4883".into(), Address,
             "The UDP address on which this gateway listens for the other gateways of its site. The \
              port is opened as soon as the site has other gateways.",

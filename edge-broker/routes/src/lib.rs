@@ -14,6 +14,7 @@ mod copies;
 mod history;
 mod message_limit;
 mod output;
+mod own_time;
 mod publisher;
 mod record;
 mod reverse;
@@ -34,7 +35,11 @@ pub use config::{RouteConfig, RouteError};
 pub use copies::CopyKind;
 pub use history::{RouteHistory, RoutesNow};
 pub use message_limit::{grown_limit, raised_limit};
-pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic, retained_topic, spooled_header};
+pub use output::{
+    RETAINED_OUTPUTS, Sources, as_output_topic, input_topic_header, is_output_topic,
+    retained_topic, spooled_header,
+};
+pub use own_time::{AHEAD_MS_MAX, Implausible, OWN_TIME, check_own_time, own_time_header};
 pub use publisher::{
     Appending, Publisher, RULE_SENDER_PREFIX, RuleInput, RuleMessage, RuleTriggers,
 };

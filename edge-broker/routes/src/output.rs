@@ -9,14 +9,16 @@
 //! reader who is denied any input topic is also denied the output, even at a gateway that acts as
 //! central, or after an import. The MQTT bridge leaves out `edge-origin` and `edge-input-topic`.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use edge_site::Header;
 use edge_site::headers::{
     CLIENT_ID, IMPORTED, INPUT_TOPIC, ORIGIN, READ_BY, RETAIN, RULE, SPOOLED, TOPIC, VIA,
 };
 
-use crate::is_mqtt_topic;
 use crate::view::{Origin, View};
+use crate::{OWN_TIME, is_mqtt_topic};
 
 /// The compacted topic with a copy of the last retained output for each MQTT topic. A key is the
 /// output's topic of the log, a slash, and the MQTT topic.
@@ -32,6 +34,27 @@ const HEADER_BYTES: usize = 24;
 pub fn is_output_topic(name: &[u8]) -> bool {
     let is_text = name.len() <= usize::from(u16::MAX) && str::from_utf8(name).is_ok();
     is_text && is_mqtt_topic(name) && !name.starts_with(b"$")
+}
+
+/// Percent-encodes the characters that keep a text from being the MQTT topic of an output: `+`,
+/// `#`, a leading `$`, and those for which clients close their connection.
+pub fn as_output_topic(text: Cow<'_, str>) -> Cow<'_, str> {
+    let is_invalid = |(at, letter): (usize, char)| {
+        matches!((at, letter), (_, '+' | '#') | (0, '$')) || door::is_refused_in_mqtt(letter)
+    };
+    if !text.char_indices().any(is_invalid) {
+        return text;
+    }
+    let mut topic = String::with_capacity(text.len() + 8);
+    for (at, letter) in text.char_indices() {
+        if is_invalid((at, letter)) {
+            let bytes = &text.as_bytes()[at..at + letter.len_utf8()];
+            topic.extend(bytes.iter().map(|byte| format!("%{byte:02X}")));
+        } else {
+            topic.push(letter);
+        }
+    }
+    topic.into()
 }
 
 /// The MQTT topic of an output with these headers, if it is retained.
@@ -60,6 +83,11 @@ pub fn spooled_header(clock_behind_ms: i64) -> Header {
     header(SPOOLED, clock_behind_ms.to_string().as_bytes())
 }
 
+/// The header that lets the denials of a further MQTT topic cover an output.
+pub fn input_topic_header(topic: &str) -> Header {
+    header(INPUT_TOPIC, topic.as_bytes())
+}
+
 impl View<'_> {
     /// The value of [`spooled_header`], if this is a rule's output that has it.
     pub fn spool_clock_behind_ms(&self) -> Option<i64> {
@@ -83,7 +111,7 @@ impl View<'_> {
             all.push(header(INPUT_TOPIC, input));
         }
         for (name, value) in self.record.headers() {
-            if ![RULE, ORIGIN, TOPIC, INPUT_TOPIC, READ_BY, SPOOLED].contains(&name) {
+            if ![RULE, ORIGIN, TOPIC, INPUT_TOPIC, READ_BY, SPOOLED, OWN_TIME].contains(&name) {
                 all.push(Header {
                     key: Bytes::copy_from_slice(name),
                     value: value.map(Bytes::copy_from_slice),
@@ -133,19 +161,20 @@ impl Sources {
             self.uplink.clear();
             self.via.clear();
         }
-        for topic in view.covered_by() {
-            if topic == self.topic || self.inputs.iter().any(|known| known == topic) {
-                continue;
-            }
-            if self.inputs.len() < INPUTS_MAX {
-                self.inputs.push(topic.to_vec());
-            } else if let Some(nearest) = self
-                .inputs
-                .iter_mut()
-                .max_by_key(|it| matching_levels(it, topic))
-            {
-                *nearest = widened(nearest, topic);
-            }
+        view.covered_by().for_each(|topic| self.add_topic(topic));
+    }
+
+    /// Adds an MQTT topic whose denials are to cover the row.
+    pub fn add_topic(&mut self, topic: &[u8]) {
+        if topic == self.topic || self.inputs.iter().any(|known| known == topic) {
+            return;
+        }
+        if self.inputs.len() < INPUTS_MAX {
+            self.inputs.push(topic.to_vec());
+        } else if let Some(nearest) =
+            (self.inputs.iter_mut()).max_by_key(|it| matching_levels(it, topic))
+        {
+            *nearest = widened(nearest, topic);
         }
     }
 

@@ -24,6 +24,8 @@ pub struct RuleMessage {
     pub retain: bool,
     /// The time at which the rule produced the message.
     pub timestamp_ms: i64,
+    /// The own time of the reading that it was made of.
+    pub own_time_ms: Option<i64>,
     /// The message's expiry interval, which counts from the timestamp.
     pub expiry_s: Option<u32>,
 }

@@ -1,10 +1,14 @@
 //! The settings of a `[[rule]]` section, and their validation. Does no I/O.
 
+mod alarm;
 mod compile;
 mod publishing;
+mod times;
 mod warnings;
 
 use edge_site::{CursorConfig, CursorKind, CursorStart, check_topic_name, is_internal};
+
+pub use self::times::with_inherited_times;
 
 /// The maximum number of rules in a gateway.
 pub const RULES_MAX: usize = 64;
@@ -13,14 +17,24 @@ pub const RULES_MAX: usize = 64;
 /// colon.
 const CURSOR_PREFIX: &str = "rule:";
 
+/// The value of `decode` for Sparkplug B.
+const SPARKPLUG: &str = "sparkplug";
+
 settings::settings! {
     /// One `[[rule]]` section.
     pub struct RuleConfig {
         name: String = String::new(), Name,
             "The name of the rule. Its progress is stored under this name, so a renamed rule \
              starts afresh.";
-        from: String = String::new(), Text,
-            "The topic that the rule reads. This is usually a topic with forward = false.";
+        from: String = "mqtt".into(), Text,
+            "The topic that the rule reads. The topic \"mqtt\" has all messages that no route \
+             sends elsewhere.";
+        alarm: String = String::new(), Text,
+            "An SQL condition, such as \"payload.temp > 80\". At each change, the rule retains \
+             true or false at alarm/NAME, or at alarm/NAME/KEY if it watches several sensors.";
+        clear: String = String::new(), Text,
+            "An SQL condition that ends the alarm, such as \"payload.temp < 75\". If it is empty, \
+             the alarm ends when its own condition is false.";
         to: String = String::new(), Text,
             "The topic to which the rule writes its output. It is created if it is missing.";
         publish: String = String::new(), Text,
@@ -39,15 +53,21 @@ settings::settings! {
             "When a key has had no message for this long, the rule publishes an extra output, for \
              which the SQL value silent is true. This needs publish. 0 turns it off.";
         hold_s: u64 = 0, Int(0, 604_800),
-            "A change is published only once it has lasted this long. This needs publish and \
-             deadband.";
+            "A change is published only once it has lasted this long. This needs alarm, or \
+             publish and deadband.";
+        decode: String = "json".into(), Choice(&["json", SPARKPLUG]),
+            "The format of the payloads. With \"sparkplug\", the rule sees Sparkplug B messages as \
+             JSON, with the names from their births.";
         plain_text: bool = false, Bool,
             "With true, a payload that is not JSON, such as ON, is read as a string. With false, \
              the rule cannot read such a message.";
         each: String = String::new(), Text,
             "An SQL expression for a list, such as \"payload.values\". Each element of the list is \
              then handled as a message of its own, and other expressions call it item. The list \
-             may have up to 1000 elements.";
+             may have up to 10000 elements.";
+        timestamp: String = String::new(), Text,
+            "An SQL expression for the time at which a reading was taken, such as \"item.t\", in \
+             milliseconds since 1970 or in RFC 3339. Windows, InfluxDB and history then use it.";
         filter "where": String = String::new(), Text,
             "An SQL condition that a message must meet, such as \"payload.rpm > 0 AND topic LIKE \
              'plant/%'\". If it is empty, the rule takes all messages.";
@@ -71,6 +91,9 @@ settings::settings! {
         window_s: u64 = 0, Int(0, 86_400),
             "The rule sums up each period of this length in one message for each key. 0 turns \
              windows off.";
+        window_from: String = String::new(), Text,
+            "A local time such as \"06:00\", at which a window begins each day. window_s must \
+             divide a day. If it is empty, windows count from midnight in UTC.";
         keys_max: usize = 10_000, Int(1, 1_000_000),
             "The number of keys that a deadband or the open windows can remember. Messages with \
              further keys are skipped if the rule has select or publish, and otherwise pass \
@@ -94,6 +117,10 @@ pub struct Problem {
 fn wrong<T>(key: &'static str, reason: impl Into<String>) -> Result<T, Problem> {
     let reason = reason.into();
     Err(Problem { key, reason })
+}
+
+fn is_set(text: &str) -> bool {
+    !text.trim().is_empty()
 }
 
 /// The name of a rule's cursor.
@@ -143,6 +170,11 @@ impl RuleConfig {
         let mut cursor = CursorConfig::new(cursor_name(&self.name), CursorKind::Rule);
         (cursor.topics, cursor.start) = (vec![self.from.clone()], self.start);
         cursor
+    }
+
+    /// Whether the rule reads Sparkplug B.
+    pub(crate) fn decodes_sparkplug(&self) -> bool {
+        self.decode == SPARKPLUG
     }
 
     fn check_name(&self, earlier: &[RuleConfig]) -> Result<(), Problem> {

@@ -6,6 +6,8 @@
 //! for `where` skips and counts such a record instead.
 
 mod deadband;
+mod decoding;
+mod lists;
 mod message;
 mod newest;
 mod outlet;
@@ -23,19 +25,22 @@ use routes::{Publisher, View};
 
 use self::deadband::Deadband;
 pub use self::deadband::{Band, KeyHash};
-use self::message::Message;
+use self::lists::Lists;
+use self::message::{Message, is_foreign, unread};
 use self::newest::Newest;
 use self::outlet::Outlet;
-pub use self::outlet::{Clock, Publishing};
-pub use self::shape::Shape;
+pub use self::outlet::{Clock, Publishing, header, own_time_ms};
+pub use self::shape::{Shape, parse_payload};
 use self::steps::Steps;
 pub use self::steps::{Counts, Step};
 pub use self::timers::Delay;
 use self::timers::Timers;
 pub use self::triggers::Triggers;
-use self::window::Windows;
+pub use self::window::Periods;
+use self::window::{Settings, Windows};
 use crate::cursor_name;
-use crate::expr::{Fields, Row, Select};
+use crate::expr::{Fields, LastValues, Row, Select, Topics};
+use crate::sparkplug::Births;
 
 /// A compiled rule.
 #[derive(Debug)]
@@ -60,8 +65,27 @@ pub enum Reduction {
         heartbeat_ms: u64,
     },
     Window {
-        length_ms: i64,
+        periods: Periods,
+        /// The text that is hashed into the keys under which counters are stored.
+        identity: String,
     },
+}
+
+/// Where and when the engine gets a record.
+#[derive(Clone, Copy, Default)]
+pub struct Input<'i> {
+    pub now: Now,
+    pub partition: u32,
+    /// The values for `latest`, as they were before the record.
+    pub last_values: Option<&'i dyn LastValues>,
+}
+
+/// How much of a record the engine has processed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Fed {
+    Whole,
+    /// The engine is full, and needs the same record again once its steps have been polled.
+    InPart,
 }
 
 /// A rule with its state.
@@ -71,7 +95,9 @@ pub struct Engine {
     name: Bytes,
     cursor: String,
     deadband: Option<Deadband>,
-    windows: Option<Windows>,
+    windows: Option<Box<dyn Windows>>,
+    lists: Lists,
+    births: Births,
     steps: Steps,
     outlet: Option<Outlet>,
     timers: Timers,
@@ -115,9 +141,16 @@ impl Engine {
             } => {
                 deadband = Some(Deadband::new(bands, &identity, heartbeat_ms, rule.keys_max));
             }
-            Reduction::Window { length_ms } => {
-                let select = rule.select.take().unwrap_or_default();
-                windows = Some(Windows::new(select, length_ms, rule.keys_max, name.clone()));
+            Reduction::Window { periods, identity } => {
+                let settings = Settings {
+                    select: rule.select.take().unwrap_or_default(),
+                    periods,
+                    keys_max: rule.keys_max,
+                    rule: name.clone(),
+                    awaited_ms: i64::MAX,
+                    outlet: None,
+                };
+                windows = Some(settings.into_windows(&identity, rule.shape.timestamp.is_some()));
             }
         }
         Engine {
@@ -127,6 +160,8 @@ impl Engine {
             cursor,
             deadband,
             windows,
+            lists: Lists::default(),
+            births: Births::default(),
             steps: Steps::default(),
             outlet: None,
             timers: Timers::new(rule.publishing.map_or(0, |it| it.delay_ms), rule.keys_max),
@@ -137,7 +172,14 @@ impl Engine {
 
     /// Whether the rule has state that is stored with its steps.
     pub fn has_state(&self) -> bool {
-        self.deadband.is_some() || self.windows.is_some()
+        let has_timers = (self.outlet.as_ref()).is_some_and(|it| it.settings.delay != Delay::None);
+        let is_reducing = self.deadband.is_some() || self.windows.is_some();
+        is_reducing || has_timers || self.shape.each.is_some() || self.shape.decodes_sparkplug
+    }
+
+    /// The only MQTT topics that are of concern to the rule, if it names them.
+    pub fn topics(&self) -> Option<&Topics> {
+        self.shape.topics.as_ref()
     }
 
     /// The timers of a rule that has `silence_s` or `hold_s`.
@@ -151,7 +193,7 @@ impl Engine {
             outlet.clock = clock;
         }
         if let Some(windows) = &mut self.windows {
-            windows.outlet.clone_from(&self.outlet);
+            windows.settings().outlet.clone_from(&self.outlet);
         }
     }
 
@@ -181,8 +223,13 @@ impl Engine {
     }
 
     /// The windows of a rule that has any.
-    pub fn windows(&mut self) -> Option<&mut Windows> {
-        self.windows.as_mut()
+    pub fn windows(&mut self) -> Option<&mut (dyn Windows + 'static)> {
+        self.windows.as_deref_mut()
+    }
+
+    /// Restores the progress in a list. They must be passed in log order.
+    pub fn restore_list(&mut self, progress: &[u8]) {
+        self.lists.restore(progress);
     }
 
     /// Restores the stored state of one key. States must be passed in log order.
@@ -230,34 +277,84 @@ impl Engine {
     }
 
     /// Processes the next record of a partition.
-    pub fn handle_record(&mut self, mut now: Now, partition: u32, view: &View<'_>) {
-        let record = &view.record;
+    pub fn handle_record(&mut self, mut input: Input<'_>, view: &View<'_>) -> Fed {
+        let (record, partition) = (&view.record, input.partition);
+        let mut step = Step::default();
         let is_mute = self.outlet.is_some() && view.is_history();
-        if is_mute || view.was_read_by(&self.cursor) || view.is_published_by_rule() {
-            return self.handle_read_to(partition, record.offset + 1);
+        let mut fed = Fed::Whole;
+        if view.is_published_by_rule() {
+            step.counts.published_by_rules = self.misses(view).into();
+        } else if !is_mute && !view.was_read_by(&self.cursor) {
+            if self.is_trial {
+                input.now = self.advance_trial(record.timestamp_ms);
+            }
+            step.counts.read = 1;
+            step.counts.read_bytes = record.parts().bytes() as u64;
+            fed = self.process(&input, view, &mut step);
         }
-        if self.is_trial {
-            now = self.advance_trial(record.timestamp_ms);
+        if fed == Fed::Whole {
+            step.marks.push((partition, record.offset + 1));
+            self.add(partition, step);
+        }
+        fed
+    }
+
+    /// Whether `where` asks for a message that another rule has published.
+    fn misses(&self, view: &View<'_>) -> bool {
+        let sender = view.sender().unwrap_or_default();
+        let is_own = self.outlet.as_ref().is_some_and(|it| it.is_sender(sender));
+        !is_own
+            && !is_foreign(
+                &unread(view, &self.shape),
+                &self.shape,
+                self.outlet.as_ref(),
+            )
+    }
+
+    fn process(&mut self, input: &Input<'_>, view: &View<'_>, step: &mut Step) -> Fed {
+        let (unread, now) = (unread(view, &self.shape), input.now);
+        let has_readings = !self.shape.decodes_sparkplug || self.note_sparkplug(view, now.wall_ms);
+        if !has_readings || is_foreign(&unread, &self.shape, self.outlet.as_ref()) {
+            step.counts.excluded = 1;
+            return Fed::Whole;
         }
         if let Some(windows) = &mut self.windows {
-            windows.enter(now, partition, record, &mut self.steps);
+            windows.enter(now, input.partition, &view.record, &mut self.steps);
         }
-        let mut step = Step::reading(partition, record);
+        let is_needed = (self.outlet.as_ref()).is_none_or(|it| it.settings.reads_payload);
+        let payload = if self.shape.decodes_sparkplug {
+            self.decode(view, now.wall_ms, &mut step.counts)
+        } else {
+            self.shape.payload(view.record.value.filter(|_| is_needed))
+        };
         let message = Message {
             view,
             now,
-            timers: &mut self.timers,
-            newest: &mut self.newest,
-            partition,
-            step: &mut step,
+            partition: input.partition,
+            step,
             rule: &self.name,
             shape: &self.shape,
             select: self.select.as_ref(),
+            outlet: self.outlet.as_ref(),
             deadband: self.deadband.as_mut(),
-            windows: self.windows.as_mut(),
+            windows: self.windows.as_deref_mut(),
+            timers: &mut self.timers,
+            newest: &mut self.newest,
+            lists: &mut self.lists,
             steps: &mut self.steps,
+            time_fault: None,
         };
-        message.run(self.outlet.as_ref());
+        message.run(&unread, payload.as_ref(), input)
+    }
+
+    /// Counts messages that were not passed, because they had none of the rule's [topics].
+    ///
+    /// [topics]: Engine::topics
+    pub fn handle_excluded(&mut self, partition: u32, count: u64, bytes: u64) {
+        let mut step = Step::default();
+        step.counts.read = count;
+        step.counts.excluded = count;
+        step.counts.read_bytes = bytes;
         self.add(partition, step);
     }
 
@@ -269,7 +366,7 @@ impl Engine {
     /// Closes overdue windows, but only in partitions that have been read to their end.
     pub fn handle_time(&mut self, now: Now, is_at_end: impl Fn(u32) -> bool) {
         if let Some(windows) = &mut self.windows {
-            windows.close_overdue(now, is_at_end, &mut self.steps);
+            windows.close_overdue(now, &is_at_end, &mut self.steps);
         }
     }
 
@@ -293,7 +390,7 @@ impl Engine {
     }
 
     pub fn has_open_window(&self) -> bool {
-        self.windows.as_ref().is_some_and(Windows::any_is_open)
+        (self.windows.as_ref()).is_some_and(|it| !it.starts().is_empty())
     }
 
     /// Whether the engine should get no further record until its steps have been polled.
@@ -306,9 +403,14 @@ impl Engine {
         !self.steps.is_empty()
     }
 
-    /// Whether any of those steps has a message to publish.
-    pub fn has_messages(&self) -> bool {
-        self.steps.has_messages()
+    /// Whether any of those steps has a record to write or a message to publish.
+    pub fn has_output(&self) -> bool {
+        self.steps.has_output()
+    }
+
+    /// Whether those steps only bring the stored windows up to date, which is not urgent.
+    pub fn only_updates_windows(&self) -> bool {
+        self.windows.as_ref().is_some_and(|it| it.is_by_key()) && !self.has_output()
     }
 
     /// Returns the oldest pending step. Unless `is_flush` is set, it is returned only if it is

@@ -8,9 +8,11 @@
 #![cfg_attr(not(feature = "sql"), allow(dead_code))]
 
 mod faults;
+mod latest;
 mod path;
 #[cfg(feature = "sql")]
 mod sql;
+mod time;
 mod topics;
 mod value;
 
@@ -18,16 +20,22 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::cmp::Ordering;
 
+use jiff::tz::TimeZone;
 use serde_json::Value as Json;
 
 pub use self::faults::{Faults, Fields};
+pub use self::latest::{Affixes, LastValue, LastValues, Lookups};
+use self::path::Part;
 pub use self::path::Path;
 #[cfg(not(feature = "sql"))]
 pub use self::select as bare;
 #[cfg(feature = "sql")]
 pub use self::sql::{bare, condition, conditions_before_else, conjuncts, select};
-pub use self::topics::TopicPattern;
+pub use self::topics::{TopicPattern, Topics};
 pub use self::value::Value;
+
+/// A longer result of `replace` is NULL.
+const REPLACED_BYTES_MAX: usize = 256 << 10;
 
 /// An error in an expression. The text is worded to follow the name of the setting, as in "is
 /// nested too deeply".
@@ -78,9 +86,11 @@ pub enum Aggregate {
     Max,
     First,
     Last,
+    /// The growth of a counter. The window turns each value into a difference, and sums those.
+    Increase,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Expr {
     Literal(Value<'static>),
     /// A JSON field, and the bit that represents it in the [`Fields`] of its rule.
@@ -89,6 +99,10 @@ pub enum Expr {
     /// The value of the aggregate at this index of `Select::aggregates`.
     Aggregate(usize),
     Call(Function, Vec<Expr>),
+    /// The arguments of `latest`, and the path into its value.
+    Latest(Vec<Expr>, Vec<Part>),
+    /// The hidden last argument of a function of local time. [`Fields::add`] sets the site's zone.
+    Zone(TimeZone),
 }
 
 /// A built-in value that does not come from the payload.
@@ -132,10 +146,15 @@ pub enum Function {
     SplitPart,
     Bit,
     BitAnd,
+    Replace,
+    Hour,
+    Weekday,
+    /// The state of an alarm. The arguments are its `alarm`, and its `clear` if it has one.
+    Alarm,
 }
 
 /// The input of an expression: a message, or the key and the aggregates of a window.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Clone, Copy, Default)]
 pub struct Row<'a> {
     pub payload: Option<&'a Json>,
     /// The element of the list that `each` names.
@@ -146,12 +165,27 @@ pub struct Row<'a> {
     pub key: Option<&'a [u8]>,
     pub client: Option<&'a [u8]>,
     pub output_topic: Option<&'a [u8]>,
-    /// The timestamp of the message, or the start of the window.
+    /// The arrival of the message, or the start of the window.
     pub timestamp_ms: i64,
+    /// The time at which the reading was taken, if it is known.
+    pub own_time_ms: Option<i64>,
+    /// Set until the rule's `timestamp` has been evaluated.
+    pub awaits_own_time: bool,
+    /// What `latest` has read. Without it, that function cannot be evaluated.
+    pub lookups: Option<&'a Lookups<'a>>,
+    /// Whether the alarm of the row's key is raised.
+    pub is_raised: bool,
     pub window_ms: i64,
     /// Whether the row represents the timeout after the last message, rather than a message.
     pub is_silent: bool,
     pub aggregates: &'a [Value<'a>],
+}
+
+impl Row<'_> {
+    /// The reading's own time, or else its arrival.
+    pub fn time_ms(&self) -> i64 {
+        self.own_time_ms.unwrap_or(self.timestamp_ms)
+    }
 }
 
 impl Select {
@@ -192,18 +226,23 @@ impl Expr {
     pub fn is_evaluable(&self, row: &Row<'_>) -> bool {
         match self {
             Expr::Field(path, _) => path.root(row).is_some(),
-            Expr::Call(_, arguments) => arguments.iter().all(|it| it.is_evaluable(row)),
-            _ => true,
+            Expr::Column(Column::Timestamp) => !row.awaits_own_time,
+            Expr::Latest(..) if row.lookups.is_none() => false,
+            _ => self.arguments().iter().all(|it| it.is_evaluable(row)),
+        }
+    }
+
+    fn arguments(&self) -> &[Expr] {
+        match self {
+            Expr::Call(_, arguments) | Expr::Latest(arguments, _) => arguments,
+            _ => &[],
         }
     }
 
     /// The expression and all expressions within it.
     pub fn parts(&self) -> Vec<&Expr> {
-        let mut parts = vec![self];
-        if let Expr::Call(_, arguments) = self {
-            parts.extend(arguments.iter().flat_map(Expr::parts));
-        }
-        parts
+        let within = self.arguments().iter().flat_map(Expr::parts);
+        std::iter::once(self).chain(within).collect()
     }
 
     /// The two sides of an expression of the form `a = b`.
@@ -241,15 +280,18 @@ impl Expr {
             Expr::Column(Column::Key) => text(row.key),
             Expr::Column(Column::Client) => text(row.client),
             Expr::Column(Column::Timestamp | Column::WindowStart) => {
-                Value::Number(row.timestamp_ms as f64)
+                Value::Number(row.time_ms() as f64)
             }
             Expr::Column(Column::WindowEnd) => {
                 Value::Number(row.timestamp_ms as f64 + row.window_ms as f64)
             }
             Expr::Column(Column::Silent) => Value::Bool(row.is_silent),
-            Expr::Column(Column::Site) => Value::Null,
+            Expr::Column(Column::Site) | Expr::Zone(_) => Value::Null,
             Expr::Aggregate(at) => row.aggregates.get(*at).map_or(Value::Null, Value::borrowed),
             Expr::Call(function, arguments) => function.call(arguments, row),
+            Expr::Latest(arguments, path) => {
+                latest::value(arguments, path, row).map_or(Value::Null, Value::Json)
+            }
         }
     }
 
@@ -332,6 +374,17 @@ impl Function {
                 field => field,
             },
             Function::ToText => at(0).into_text().into(),
+            Function::Alarm => {
+                let clear = || arguments.get(1).map(|it| it.truth(row));
+                match arguments[0].truth(row) {
+                    Some(true) => Value::Bool(true),
+                    alarm => match clear() {
+                        None => alarm.into(),
+                        Some(Some(true)) => Value::Bool(false),
+                        Some(_) => alarm.map(|_| row.is_raised).into(),
+                    },
+                }
+            }
             _ => self.apply_typed(arguments, row).unwrap_or(Value::Null),
         }
     }
@@ -358,6 +411,12 @@ impl Function {
             Function::Upper => owned(text(0)?.to_uppercase()),
             Function::Length => Value::Number(text(0)?.chars().count() as f64),
             Function::SplitPart => owned(split_part(&text(0)?, &text(1)?, bits(2)?)?.to_owned()),
+            Function::Replace => owned(replace(&text(0)?, &text(1)?, &text(2)?)?),
+            Function::Hour => Value::Number(time::local(arguments, row)?.hour().into()),
+            Function::Weekday => {
+                let weekday = time::local(arguments, row)?.weekday();
+                Value::Number(weekday.to_monday_one_offset().into())
+            }
             _ => arguments[0].typed(row, |it| it.cast_to_number()).into(),
         })
     }
@@ -366,6 +425,15 @@ impl Function {
 fn only_text(value: Value<'_>) -> Option<Cow<'_, str>> {
     value.text()?;
     value.into_text()
+}
+
+fn replace(text: &str, old: &str, new: &str) -> Option<String> {
+    if old.is_empty() {
+        return Some(text.to_owned());
+    }
+    let count = text.matches(old).count();
+    let bytes = (text.len() - count * old.len()).saturating_add(count.saturating_mul(new.len()));
+    (bytes <= REPLACED_BYTES_MAX).then(|| text.replace(old, new))
 }
 
 /// Splits `text` and returns the part at `position`, where 1 is the first part and -1 the last.

@@ -1,121 +1,373 @@
-//! Reads committed records from the log for an engine, with their timestamps corrected.
+//! Feeds the committed records of a topic to an engine, with their timestamps corrected.
+//!
+//! Most rules read one partition at a time. A rule whose messages depend on earlier ones of other
+//! MQTT topics, through `latest` or through births, reads all partitions in the order of the log.
 
+mod births;
+mod piece;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use door::background;
-use edge_site::{
-    Correction, Now, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked,
-    corrected_ms,
-};
+use edge_site::{Correction, LogPosition, Now, ReadError, Site, Topic, corrected_ms};
+use history::History;
 use routes::Routes;
 
-use crate::engine::Engine;
+pub use self::piece::Pieces;
+use self::piece::{Decoded, INLINE_BYTES_MAX, Request};
+use crate::engine::{Engine, Fed, Input, Rule};
+use crate::expr::{Affixes, LastValues};
+use crate::last_values::LastValueCache;
 
 /// The size limit of one read, in bytes as stored in the log.
 const READ_BYTES_MAX: usize = 128 << 10;
-/// A read up to this size is processed inline. A larger one would stall other tasks, so it runs on
-/// a blocking thread.
-const INLINE_BYTES_MAX: usize = 4 << 10;
+
+/// The input topic of a rule, and how far it has been fed.
+pub struct Source {
+    history: History,
+    topic: Arc<Topic>,
+    pieces: Arc<Pieces>,
+    /// For each partition, the next offset to read.
+    pub next: Vec<i64>,
+    is_in_log_order: bool,
+    last_values: Option<Box<LastValueCache>>,
+}
+
+/// What a rule has to know of the messages before its input.
+pub struct Needs {
+    latest: Vec<Affixes>,
+    births: bool,
+}
+
+impl Needs {
+    pub fn of(rule: &Rule) -> Needs {
+        Needs {
+            latest: rule.fields.latest.clone(),
+            births: rule.shape.decodes_sparkplug,
+        }
+    }
+}
 
 /// The records of one read.
-pub struct Input {
-    partition: u32,
-    from: i64,
-    next: i64,
-    /// Each batch, with the result of `Site::spool_clock_behind_ms` for it.
-    batches: Vec<(RecordBatch, Option<i64>)>,
-    corrections: Arc<[Correction]>,
+pub struct Read {
     topic: Arc<Topic>,
     routes: Arc<Routes>,
+    /// The batches in the order of feeding.
+    batches: Vec<Portion>,
+    spans: BTreeMap<u32, Span>,
 }
 
-/// The result of feeding one read to an engine.
-pub struct Fed {
-    /// The offset at which the next read starts.
-    pub next: i64,
-    /// The number of records that could not be decoded.
-    pub undecodable: u64,
+struct Portion {
+    /// The frame of the batch, or 0 if its order in the log does not matter.
+    frame: u64,
+    partition: u32,
+    batch: Arc<Decoded>,
 }
 
-impl Input {
-    pub async fn read(
-        site: &Site,
-        routes: Arc<Routes>,
-        tp: TopicPartition,
-        from: i64,
-    ) -> Result<Input, ReadError> {
-        let reader = site.partition_reader(tp, OnDamage::AwaitCopy);
-        let piece = reader.read(from..i64::MAX, READ_BYTES_MAX).await?.whole()?;
-        let topic = site.topics().by_id(tp.topic).cloned();
-        let with_origin = |batch| {
-            let behind_ms = site.spool_clock_behind_ms(tp, &batch);
-            (batch, behind_ms)
+/// The offsets of one partition that a read covers.
+struct Span {
+    from: i64,
+    to: i64,
+    corrections: Arc<[Correction]>,
+}
+
+impl Source {
+    /// Prepares the reading from an offset in each partition.
+    pub async fn open(
+        history: &History,
+        (topic, next): (Arc<Topic>, Vec<i64>),
+        pieces: Arc<Pieces>,
+        needs: Needs,
+    ) -> Result<Source, ReadError> {
+        let has_latest = !needs.latest.is_empty();
+        let mut source = Source {
+            history: history.clone(),
+            is_in_log_order: has_latest || needs.births && topic.partitions > 1,
+            topic,
+            pieces,
+            next,
+            last_values: None,
         };
-        Ok(Input {
-            partition: tp.partition,
-            from,
-            next: piece.offsets.end,
-            batches: piece.batches.into_iter().map(with_origin).collect(),
-            corrections: site.corrections(tp),
-            topic: topic.ok_or(ReadError::UnknownTopic)?,
-            routes,
-        })
+        if has_latest {
+            let start = (source.topic.id, source.first_frame().await?);
+            let cache = LastValueCache::load(history, needs.latest, start).await?;
+            source.last_values = Some(Box::new(cache));
+        }
+        Ok(source)
     }
 
-    /// Feeds the records to an engine. Stops early if the engine's output is full, because a small
-    /// read can produce a large output.
-    pub async fn feed(self, now: Now, mut engine: Box<Engine>) -> (Box<Engine>, Fed) {
-        let bytes: usize = self.batches.iter().map(|it| it.0.bytes().len()).sum();
-        let feed = move || {
-            let mut undecodable = 0;
-            let mut batches = self.batches.iter();
-            let stop =
-                batches.find_map(|it| self.feed_batch(now, it, &mut engine, &mut undecodable));
-            let next = stop.unwrap_or(self.next);
-            engine.handle_read_to(self.partition, next);
-            (engine, Fed { next, undecodable })
+    fn site(&self) -> &Site {
+        self.history.site()
+    }
+
+    /// The first frame that has input, or can get some.
+    async fn first_frame(&self) -> Result<u64, ReadError> {
+        let uncommitted = self.site().committed_index() + 1;
+        let log = self.site().stored_log().ok_or(ReadError::Stopping)?;
+        let partitions = (0..).map(|at| self.topic.partition(at));
+        let offsets = Vec::from_iter(partitions.zip(self.next.iter().copied()));
+        let first = background::unblock(move || log.first_frame(&offsets, i64::MIN)).await;
+        let first = first.map_err(|error| ReadError::Storage(error.to_string()))?;
+        Ok(first.map_or(uncommitted, |first| first.min(uncommitted)))
+    }
+
+    /// Gives an engine the last Sparkplug births from before its input.
+    pub async fn load_births(&self, engine: &mut Engine) -> Result<(), ReadError> {
+        let first_frame = self.first_frame().await?;
+        let load = async {
+            let snapshot = self.history.snapshot().await?.before(first_frame);
+            births::load(&snapshot, self.site(), engine).await
         };
-        match bytes <= INLINE_BYTES_MAX {
-            true => feed(),
-            false => background::unblock(feed).await,
+        load.await.map_err(|_| ReadError::Stopping)
+    }
+
+    pub fn is_at_end(&self, partition: u32) -> bool {
+        let marks = self.site().marks(self.topic.partition(partition));
+        let both = marks.zip(self.next.get(partition as usize));
+        both.is_none_or(|(marks, next)| *next >= marks.stable_end)
+    }
+
+    /// Whether any of these partitions has input before its offset in `ends`.
+    pub fn is_before(&self, partitions: &[u32], ends: &[i64]) -> bool {
+        let is_before = |at: usize| self.next[at] < ends[at];
+        (partitions.iter()).any(|it| is_before(*it as usize) && !self.is_at_end(*it))
+    }
+
+    /// Divides partitions that have input into those that are read together.
+    pub fn groups(&self, partitions: impl IntoIterator<Item = u32>) -> Vec<Vec<u32>> {
+        let groups = Vec::from_iter(partitions.into_iter().map(|partition| vec![partition]));
+        if self.is_in_log_order && !groups.is_empty() {
+            return vec![(0..self.topic.partitions).collect()];
+        }
+        groups
+    }
+
+    /// Whether the source has to follow the log even while the rule has no input.
+    pub fn follows_log(&self) -> bool {
+        self.last_values.is_some()
+    }
+
+    /// Brings the last values up to a frame that was committed, unless input is waiting.
+    pub async fn follow_log(&mut self, frame: u64) -> Result<(), ReadError> {
+        if self.follows_log()
+            && (0..self.topic.partitions).all(|partition| self.is_at_end(partition))
+            && let Some(cache) = &mut self.last_values
+        {
+            cache.read_ahead(frame + 1..=frame).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads once from a group of partitions. Returns `None` if they are all at their end.
+    pub async fn read(
+        &mut self,
+        routes: Arc<Routes>,
+        partitions: &[u32],
+    ) -> Result<Option<Read>, ReadError> {
+        // Beyond this frame, a partition that is read early may lack what a later one has.
+        let mut last_frame = self.site().committed_index();
+        let mut read = Read {
+            topic: self.topic.clone(),
+            routes,
+            batches: Vec::new(),
+            spans: BTreeMap::new(),
+        };
+        let unread = Vec::from_iter(partitions.iter().filter(|it| !self.is_at_end(**it)));
+        for &&partition in &unread {
+            let bytes_max = INLINE_BYTES_MAX.max(READ_BYTES_MAX / unread.len());
+            self.read_piece(partition, bytes_max, &mut read).await?;
+        }
+        if self.is_in_log_order && !read.batches.is_empty() {
+            let site = self.site().clone();
+            (read, last_frame) = background::unblock(move || {
+                let complete_to = read.sort(&site)?;
+                Ok::<_, ReadError>((read, complete_to.min(last_frame)))
+            })
+            .await?;
+            if let Some(cache) = &mut self.last_values {
+                last_frame = cache.read_ahead(read.batches[0].frame..=last_frame).await?;
+            }
+            read.cut(read.batches.partition_point(|it| it.frame <= last_frame));
+        }
+        Ok((!unread.is_empty()).then_some(read))
+    }
+
+    async fn read_piece(
+        &self,
+        partition: u32,
+        bytes_max: usize,
+        read: &mut Read,
+    ) -> Result<(), ReadError> {
+        let from = self.next[partition as usize];
+        let request = Request {
+            topic: &self.topic,
+            routes: &read.routes,
+            partition,
+            from,
+            bytes_max,
+        };
+        let piece = self.pieces.read(self.site(), &request).await?;
+        let batches = piece.batches.iter().filter(|it| it.offsets.end > from);
+        read.batches.extend(batches.map(|batch| Portion {
+            frame: 0,
+            partition,
+            batch: batch.clone(),
+        }));
+        let span = Span {
+            from,
+            to: piece.offsets.end,
+            corrections: self.site().corrections(self.topic.partition(partition)),
+        };
+        read.spans.insert(partition, span);
+        Ok(())
+    }
+
+    /// Feeds a read to an engine, and returns the number of records that could not be decoded. It
+    /// stops early if the engine is full, because a small read can produce a large output.
+    pub async fn feed(
+        &mut self,
+        mut read: Read,
+        now: Now,
+        mut engine: Box<Engine>,
+    ) -> (Box<Engine>, u64) {
+        let bytes: usize = read.batches.iter().map(|it| it.batch.bytes()).sum();
+        let mut cache = self.last_values.take();
+        // A value that the cache lacks is read from the disk.
+        let is_quick = bytes <= 2 * INLINE_BYTES_MAX && cache.is_none();
+        let feed = move || {
+            let undecodable = read.feed(now, &mut engine, cache.as_deref_mut());
+            (read.spans, engine, cache, undecodable)
+        };
+        let (spans, engine, cache, undecodable) = if is_quick {
+            feed()
+        } else {
+            background::unblock(feed).await
+        };
+        self.last_values = cache;
+        for (partition, span) in spans {
+            self.next[partition as usize] = span.to;
+        }
+        (engine, undecodable)
+    }
+}
+
+impl Read {
+    /// Puts the batches into the order of the log. Returns the last frame up to which no partition
+    /// lacks any. It blocks.
+    fn sort(&mut self, site: &Site) -> Result<u64, ReadError> {
+        let log = site.stored_log().ok_or(ReadError::Stopping)?;
+        let mut last_frames = BTreeMap::new();
+        for portion in &mut self.batches {
+            let place = (
+                self.topic.partition(portion.partition),
+                portion.batch.offsets.start,
+            );
+            let frame = log.first_frame(&[place], i64::MIN);
+            let frame = frame.map_err(|error| ReadError::Storage(error.to_string()))?;
+            // A disk that takes no write leaves the end of the log in memory.
+            portion.frame = frame.unwrap_or_else(|| site.committed_index());
+            last_frames.insert(portion.partition, portion.frame);
+        }
+        self.batches.sort_by_key(|it| it.frame);
+        last_frames.retain(|partition, _| {
+            let marks = site.marks(self.topic.partition(*partition));
+            marks.is_some_and(|marks| self.spans[partition].to < marks.stable_end)
+        });
+        Ok(last_frames.into_values().min().unwrap_or(u64::MAX))
+    }
+
+    /// Leaves the batches from this one on to a later read.
+    fn cut(&mut self, count: usize) {
+        for portion in self.batches.drain(count..) {
+            if let Some(span) = self.spans.get_mut(&portion.partition) {
+                span.to = span.to.min(portion.batch.offsets.start).max(span.from);
+            }
         }
     }
 
-    /// Feeds one batch. If the engine fills up, returns the offset of the first record that was not
-    /// fed.
+    /// Feeds the batches, and ends each span where its records were fed.
+    fn feed(
+        &mut self,
+        now: Now,
+        engine: &mut Engine,
+        mut cache: Option<&mut LastValueCache>,
+    ) -> u64 {
+        let mut undecodable = 0;
+        for at in 0..self.batches.len() {
+            let portion = &self.batches[at];
+            let (partition, lost) = (portion.partition, &portion.batch.undecodable);
+            if let Some(offset) = self.feed_batch(now, portion, engine, cache.as_deref_mut()) {
+                self.cut(at);
+                self.spans
+                    .entry(partition)
+                    .and_modify(|span| span.to = offset);
+                break;
+            }
+            undecodable += (lost.end - lost.start.max(self.spans[&partition].from)).max(0) as u64;
+        }
+        for (partition, span) in &self.spans {
+            engine.handle_read_to(*partition, span.to);
+        }
+        undecodable
+    }
+
+    /// Feeds one batch. If the engine fills up, returns the offset at which to go on.
     fn feed_batch(
         &self,
         now: Now,
-        (batch, spool_clock_behind_ms): &(RecordBatch, Option<i64>),
+        &Portion {
+            frame,
+            partition,
+            ref batch,
+        }: &Portion,
         engine: &mut Engine,
-        undecodable: &mut u64,
+        mut cache: Option<&mut LastValueCache>,
     ) -> Option<i64> {
-        // Only timestamps from a gateway's clock are corrected, not those that a Kafka client set.
-        let has_gateway_time = !batch.is_of_client() || batch.header().is_log_append_time();
-        let corrections = if has_gateway_time {
-            &*self.corrections
+        let (span, records) = (&self.spans[&partition], batch.records.as_ref()?);
+        let corrections = if batch.has_gateway_time {
+            &*span.corrections
         } else {
             &[]
         };
-        let behind_ms = if has_gateway_time {
-            *spool_clock_behind_ms
-        } else {
-            None
-        };
-        let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
-        for (offset, record) in Unpacked::new(batch, self.from).records() {
-            let Ok(mut record) = record else {
-                *undecodable += (batch.next_offset() - offset) as u64;
-                break;
-            };
-            if engine.is_full() {
-                return Some(offset);
+        let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client);
+        let (mut excluded, mut excluded_bytes, mut stop) = (0, 0, None);
+        for entry in batch.entries.iter().skip_while(|it| it.offset < span.from) {
+            if engine
+                .topics()
+                .is_some_and(|it| !it.contains(batch.topic(entry)))
+                && entry.is_ordinary
+            {
+                excluded += 1;
+                excluded_bytes += u64::from(entry.bytes);
+                continue;
             }
-            record.timestamp_ms = corrected_ms(corrections, offset, record.timestamp_ms);
+            let Some(mut record) = records.view_at(entry.place) else {
+                continue;
+            };
+            record.timestamp_ms = corrected_ms(corrections, entry.offset, record.timestamp_ms);
             let view = viewer.view(record);
-            engine.set_spool_clock(view.spool_clock_behind_ms().or(behind_ms));
-            engine.handle_record(now, self.partition, &view);
+            engine.set_spool_clock(view.spool_clock_behind_ms().or(batch.spool_clock_behind_ms));
+            if let Some(cache) = &mut cache {
+                cache.advance_to(LogPosition {
+                    frame,
+                    partition: self.topic.partition(partition),
+                    offset: entry.offset,
+                });
+            }
+            let input = Input {
+                now,
+                partition,
+                last_values: cache.as_deref().map(|it| it as &dyn LastValues),
+            };
+            if engine.is_full() || engine.handle_record(input, &view) == Fed::InPart {
+                stop = Some(entry.offset);
+                break;
+            }
         }
-        None
+        if excluded > 0 {
+            engine.handle_excluded(partition, excluded, excluded_bytes);
+        }
+        stop
     }
 }

@@ -3,6 +3,7 @@
 use edge_site::{Site, Topic};
 use serde::{Deserialize, Serialize};
 
+use crate::Zone;
 use crate::config::{Problem, RuleConfig};
 use crate::engine::Counts;
 
@@ -20,15 +21,24 @@ pub struct Review {
     pub publishes: bool,
     /// One sentence for each problem, including the remedy.
     pub warnings: Vec<String>,
+    /// The time zone in force, if the rule needs the time of day.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
 }
 
 impl Review {
     /// Checks a rule's source topic and its fault counters, and adds the `warnings` about its keys.
-    pub fn of(site: &Site, config: &RuleConfig, counts: &Counts, warnings: &[Problem]) -> Review {
+    pub fn of(
+        site: &Site,
+        (config, zone): (&RuleConfig, &Zone),
+        counts: &Counts,
+        warnings: &[Problem],
+    ) -> Review {
         let sentence = |it: &Problem| format!("{} {}", it.key, it.reason);
         let mut review = Review {
             publishes: config.publishes(),
             warnings: warnings.iter().map(sentence).collect(),
+            time_zone: config.needs_time_zone().then(|| zone.name.clone()),
             ..Review::default()
         };
         let topics = site.topics();
@@ -58,7 +68,59 @@ impl Review {
                  message.timestamp.type=LogAppendTime"
             ));
         }
+        if config.decodes_sparkplug() && topics.get(from).is_some_and(|it| it.partitions > 1) {
+            review.warnings.push(format!(
+                "its source {from} has several partitions, which can mix up a birth and its data: \
+                 give the route for spBv1.0/+/+/+/# the key \"{{1}}/{{3}}\", or a topic of its own"
+            ));
+        }
+        if counts.published_by_rules > 0 && counts.excluded == counts.read {
+            review.warnings.push(
+                "another rule publishes the messages that where asks for, and no rule reads what a \
+                 rule has published: copy that rule with to = \"steps\" in place of publish, and \
+                 write from = \"steps\" here"
+                    .to_owned(),
+            );
+        }
+        review.add_unused_values(counts);
         review
+    }
+
+    /// Says why times or Sparkplug metrics were not used.
+    fn add_unused_values(&mut self, counts: &Counts) {
+        for (count, why) in [
+            (
+                counts.time_unreadable,
+                "was NULL or no time: it needs milliseconds since 1970, or a text with an offset \
+                 such as 2026-11-21T09:12:03+01:00",
+            ),
+            (
+                counts.time_too_early,
+                "was before the year 2000: if it is in seconds, multiply it by 1000",
+            ),
+            (
+                counts.time_ahead,
+                "was more than an hour ahead: check its unit, and the clocks of the sender and of \
+                 this gateway",
+            ),
+        ] {
+            let share = format!("{count} of {} messages", counts.read);
+            let warning = format!("the arrival was used in {share}, because timestamp {why}");
+            self.warnings.extend((count > 0).then_some(warning));
+        }
+        for (count, why) in [
+            (
+                counts.metrics_unknown,
+                "no birth has given their name or type: have their node send a rebirth",
+            ),
+            (
+                counts.metrics_skipped,
+                "they are data sets, templates, arrays or bytes: have the node send scalars",
+            ),
+        ] {
+            let warning = format!("Sparkplug metrics were left out, {count} in all, because {why}");
+            self.warnings.extend((count > 0).then_some(warning));
+        }
     }
 
     fn add_faults(&mut self, config: &RuleConfig, counts: &Counts) {

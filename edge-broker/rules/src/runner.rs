@@ -12,11 +12,13 @@ mod stored;
 mod triggers;
 mod writer;
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use door::{background, lock, wall_ms};
 use edge_site::{ReadError, Site, TopicError};
+use history::History;
 use routes::{Publisher, RoutesNow};
 use smol::Task;
 use smol::future::FutureExt;
@@ -26,7 +28,9 @@ use self::age::Start;
 use self::retained::Copies;
 use self::run::Run;
 use self::triggers::SharedTriggers;
-use crate::{Counts, Problem, RuleConfig};
+use crate::input::Pieces;
+use crate::trial::Context;
+use crate::{Counts, Problem, RuleConfig, Trial, TrialScope, Zone, with_inherited_times};
 
 /// The delay before a rule is retried after a failure.
 const RETRY: Duration = Duration::from_secs(2);
@@ -38,7 +42,10 @@ const READ_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// The rules of a gateway.
 pub struct Rules {
-    site: Site,
+    history: History,
+    /// The value of `site.time_zone`.
+    time_zone: Mutex<String>,
+    pieces: Arc<Pieces>,
     routes: RoutesNow,
     copies: Arc<Copies>,
     publisher: Arc<dyn Publisher>,
@@ -58,11 +65,16 @@ pub struct RuleState {
     pub failure: Option<(i64, String)>,
     /// The likely mistakes in the configuration.
     pub warnings: Vec<Problem>,
+    /// The time zone in which the rule runs. It is UTC for a rule that needs none.
+    pub zone: Zone,
 }
 
 /// The state that a rule's task shares with `Rules` and with the rules that read its output.
 struct Shared {
     config: RuleConfig,
+    zone: Zone,
+    history: History,
+    pieces: Arc<Pieces>,
     counts: Mutex<Counts>,
     failure: Mutex<Option<(i64, String)>>,
     /// The result of [`RuleConfig::warnings`], which changes with the routes.
@@ -92,40 +104,50 @@ enum Interruption {
 impl Rules {
     /// Starts the rules. Their cursors must be in the site's configuration.
     pub fn start(
-        configs: &[RuleConfig],
-        site: &Site,
+        (configs, time_zone): (&[RuleConfig], &str),
+        history: &History,
         routes: RoutesNow,
         publisher: Arc<dyn Publisher>,
     ) -> Rules {
-        let triggers = Arc::new(SharedTriggers::new(site));
+        let triggers = Arc::new(SharedTriggers::new(history.site()));
         publisher.set_triggers(triggers.clone());
         let rules = Rules {
             triggers,
-            site: site.clone(),
+            history: history.clone(),
+            time_zone: Mutex::default(),
+            pieces: Arc::default(),
             routes,
             copies: Arc::default(),
             publisher,
-            start: Arc::new(Start::now(site, configs)),
+            start: Arc::new(Start::now(history.site(), configs)),
             all: Mutex::default(),
         };
-        rules.set(configs);
+        rules.set(configs, time_zone);
         rules
     }
 
     /// Replaces the set of running rules. Rules whose configuration is unchanged keep running.
-    pub fn set(&self, configs: &[RuleConfig]) {
+    pub fn set(&self, configs: &[RuleConfig], time_zone: &str) {
+        let configs = &with_inherited_times(configs);
+        let zone = Zone::in_force(time_zone, configs).unwrap_or_default();
+        time_zone.clone_into(&mut lock(&self.time_zone));
+        (self.pieces.is_shared).store(configs.len() > 1, Ordering::Relaxed);
         let mut all = lock(&self.all);
         let mut previous = std::mem::take(&mut *all);
         for config in configs {
-            all.push(
-                match previous.iter().position(|(it, _)| it.config == *config) {
-                    Some(at) => previous.swap_remove(at),
-                    None => spawn(config.clone(), self),
-                },
-            );
+            let zone = if config.needs_time_zone() {
+                zone.clone()
+            } else {
+                Zone::default()
+            };
+            let is_same = |(it, _): &(Arc<Shared>, _)| it.config == *config && it.zone == zone;
+            all.push(match previous.iter().position(is_same) {
+                Some(at) => previous.swap_remove(at),
+                None => spawn(config.clone(), zone, self),
+            });
         }
         let routes = (self.routes)();
-        self.triggers.set(configs, routes.site_name());
+        self.triggers.set(configs, routes.site_name(), &zone);
         let read_interval = READ_INTERVAL_MIN + Duration::from_millis(configs.len() as u64);
         for (shared, _) in all.iter() {
             *lock(&shared.warnings) = shared.config.warnings(&routes);
@@ -135,6 +157,24 @@ impl Rules {
                 .filter(|(it, _)| it.config.to == shared.config.from);
             *lock(&shared.feeders) = feeders.map(|(it, _)| it.clone()).collect();
         }
+    }
+
+    /// Dry-runs a rule on stored messages. `progress` is called with the percentage done.
+    pub async fn try_on_log(
+        &self,
+        config: &RuleConfig,
+        scope: &TrialScope,
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<Trial, String> {
+        let time_zone = scope.time_zone.clone();
+        let time_zone = time_zone.unwrap_or_else(|| lock(&self.time_zone).clone());
+        let context = Context {
+            history: &self.history,
+            routes: (self.routes)(),
+            publisher: &self.publisher,
+            zone: Zone::in_force(&time_zone, std::slice::from_ref(config)).unwrap_or_default(),
+        };
+        context.try_rule(config, scope, progress).await
     }
 
     /// Returns the configuration of each rule.
@@ -153,16 +193,20 @@ impl Rules {
                 counts: *lock(&shared.counts),
                 failure: crash.or_else(|| lock(&shared.failure).clone()),
                 warnings: lock(&shared.warnings).clone(),
+                zone: shared.zone.clone(),
             }
         };
         lock(&self.all).iter().map(state).collect()
     }
 }
 
-fn spawn(config: RuleConfig, rules: &Rules) -> (Arc<Shared>, Task<()>) {
-    let site = rules.site.clone();
+fn spawn(config: RuleConfig, zone: Zone, rules: &Rules) -> (Arc<Shared>, Task<()>) {
+    let site = rules.history.site().clone();
     let shared = Arc::new(Shared {
         config,
+        zone,
+        history: rules.history.clone(),
+        pieces: rules.pieces.clone(),
         counts: Mutex::default(),
         failure: Mutex::default(),
         warnings: Mutex::default(),

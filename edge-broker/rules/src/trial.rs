@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use edge_site::{Now, ReadError, Record, Site, TopicPartition};
+use edge_site::{Now, ReadError, Topic, headers};
+use history::History;
 use routes::{Publisher, Routes};
 use serde::{Deserialize, Serialize};
 
-use crate::RuleConfig;
-use crate::engine::{Counts, Engine};
-use crate::input::Input;
+use crate::engine::{Counts, Engine, Rule, header, own_time_ms};
+use crate::input::{Needs, Source};
 use crate::review::Review;
+use crate::{RuleConfig, Zone};
 
 /// The maximum number of output messages that a trial shows.
 const SAMPLES_MAX: usize = 1000;
@@ -32,7 +33,7 @@ pub struct Trial {
 /// A message that a rule would have written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sample {
-    /// The message's timestamp.
+    /// The reading's own time, or else the message's timestamp.
     pub timestamp_ms: i64,
     /// The message's key, as text.
     pub key: Option<String>,
@@ -43,66 +44,100 @@ pub struct Sample {
     pub mqtt_topic: Option<String>,
 }
 
-/// Dry-runs a rule on the messages from `since_ms` on, and returns up to `samples` output messages.
-/// `progress` is called with the percentage done. Windows that are still open at the end are
-/// closed.
-pub async fn try_on_log(
-    site: &Site,
-    routes: &Arc<Routes>,
-    publisher: &Arc<dyn Publisher>,
-    config: &RuleConfig,
-    (since_ms, samples): (i64, usize),
-    progress: &(dyn Fn(u64) + Sync),
-) -> Result<Trial, String> {
-    let rule = config
-        .compile_at(routes.site_name())
-        .map_err(|it| format!("{} {}", it.key, it.reason))?;
-    let ranges = ranges(site, &config.from, since_ms).await;
-    let ranges = ranges.map_err(|error| format!("{}: {error}", config.from))?;
-    let total: i64 = ranges.iter().map(|(_, from, end)| end - from).sum();
-    let mut engine = Box::new(Engine::for_trial(rule, publisher));
-    let (mut trial, mut done) = (Trial::default(), 0);
-    for (tp, mut from, end) in ranges {
-        while from < end {
-            let input = Input::read(site, routes.clone(), tp, from).await;
-            let input = input.map_err(|error| format!("{}: {error}", config.from))?;
-            let fed;
-            (engine, fed) = input.feed(Now::default(), engine).await;
-            done += fed.next.min(end) - std::mem::replace(&mut from, fed.next);
-            trial.take(&mut engine, samples);
-            progress((done * 100 / total) as u64);
-        }
-        engine.advance_trial(door::wall_ms());
-        engine.handle_end();
-        trial.take(&mut engine, samples);
-    }
-    if config.mqtt_topic.is_empty() && !config.publishes() {
-        trial.output.iter_mut().for_each(|it| it.mqtt_topic = None);
-    }
-    // This brings the site's list of uplinks up to date.
-    site.status().await;
-    trial.review = Review::of(site, config, &trial.counts, &config.warnings(routes));
-    Ok(trial)
+/// What a trial covers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TrialScope {
+    /// The wall-clock time at which the period begins.
+    pub since_ms: i64,
+    /// The number of messages to show.
+    pub samples: usize,
+    /// The `site.time_zone` of the file that has the rule. `None` means that of the gateway.
+    #[serde(default)]
+    pub time_zone: Option<String>,
 }
 
-/// Returns the start and end offset of each partition's records from `since_ms` on.
-async fn ranges(
-    site: &Site,
-    topic: &str,
-    since_ms: i64,
-) -> Result<Vec<(TopicPartition, i64, i64)>, ReadError> {
-    let topic = site
-        .topics()
-        .get(topic)
-        .cloned()
-        .ok_or(ReadError::UnknownTopic)?;
-    let mut ranges = Vec::new();
-    for tp in (0..topic.partitions).map(|partition| topic.partition(partition)) {
-        let end = site.marks(tp).map_or(0, |marks| marks.stable_end);
-        let from = site.offset_for_timestamp(tp, since_ms).await?;
-        ranges.push((tp, from.unwrap_or(end).min(end), end));
+/// The gateway on which a rule is tried.
+pub(crate) struct Context<'c> {
+    pub history: &'c History,
+    pub routes: Arc<Routes>,
+    pub publisher: &'c Arc<dyn Publisher>,
+    pub zone: Zone,
+}
+
+impl Context<'_> {
+    /// Dry-runs a rule. Windows that are still open at the end are closed.
+    pub async fn try_rule(
+        &self,
+        config: &RuleConfig,
+        scope: &TrialScope,
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<Trial, String> {
+        let rule = config.compile_at(self.routes.site_name(), &self.zone);
+        let rule = rule.map_err(|it| format!("{} {}", it.key, it.reason))?;
+        let trial = self.run(rule, &config.from, scope, progress).await;
+        let mut trial = trial.map_err(|error| format!("{}: {error}", config.from))?;
+        if config.mqtt_topic.is_empty() && !config.publishes() {
+            trial.output.iter_mut().for_each(|it| it.mqtt_topic = None);
+        }
+        let (site, warnings) = (self.history.site(), config.warnings(&self.routes));
+        // This brings the site's list of uplinks up to date.
+        site.status().await;
+        trial.review = Review::of(site, (config, &self.zone), &trial.counts, &warnings);
+        Ok(trial)
     }
-    Ok(ranges)
+
+    async fn run(
+        &self,
+        rule: Rule,
+        from: &str,
+        scope: &TrialScope,
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<Trial, ReadError> {
+        let topic = self.history.site().topics().get(from).cloned();
+        let topic = topic.ok_or(ReadError::UnknownTopic)?;
+        let (starts, ends) = self.ranges(&topic, scope.since_ms).await?;
+        let left = |next: &[i64]| -> i64 {
+            let each = ends.iter().zip(next).map(|(end, next)| (end - next).max(0));
+            each.sum()
+        };
+        let (total, partitions) = (left(&starts), topic.partitions);
+        let (needs, needs_births) = (Needs::of(&rule), rule.shape.decodes_sparkplug);
+        let mut source = Source::open(self.history, (topic, starts), Arc::default(), needs).await?;
+        let mut engine = Box::new(Engine::for_trial(rule, self.publisher));
+        if needs_births {
+            source.load_births(&mut engine).await?;
+        }
+        let mut trial = Trial::default();
+        for group in source.groups(0..partitions) {
+            while source.is_before(&group, &ends)
+                && let Some(read) = source.read(self.routes.clone(), &group).await?
+            {
+                (engine, _) = source.feed(read, Now::default(), engine).await;
+                trial.take(&mut engine, scope.samples);
+                progress((100 - left(&source.next) * 100 / total) as u64);
+            }
+            engine.advance_trial(door::wall_ms());
+            engine.handle_end();
+            trial.take(&mut engine, scope.samples);
+        }
+        Ok(trial)
+    }
+
+    /// Returns the start and end offset of each partition's records from `since_ms` on.
+    async fn ranges(
+        &self,
+        topic: &Topic,
+        since_ms: i64,
+    ) -> Result<(Vec<i64>, Vec<i64>), ReadError> {
+        let (site, mut starts, mut ends) = (self.history.site(), Vec::new(), Vec::new());
+        for tp in (0..topic.partitions).map(|partition| topic.partition(partition)) {
+            let end = site.marks(tp).map_or(0, |marks| marks.stable_end);
+            let from = site.offset_for_timestamp(tp, since_ms).await?;
+            starts.push(from.unwrap_or(end).min(end));
+            ends.push(end);
+        }
+        Ok((starts, ends))
+    }
 }
 
 impl Trial {
@@ -116,14 +151,14 @@ impl Trial {
             let wanted = samples.min(SAMPLES_MAX) - self.output.len();
             self.output
                 .extend(step.records.iter().take(wanted).map(|(_, record)| Sample {
-                    timestamp_ms: record.timestamp_ms,
+                    timestamp_ms: own_time_ms(record).unwrap_or(record.timestamp_ms),
                     key: record.key.as_deref().map(text),
                     payload: record.value.as_deref().map(text),
-                    mqtt_topic: mqtt_topic(record).map(text),
+                    mqtt_topic: header(record, headers::TOPIC).map(text),
                 }));
             for message in step.messages.iter().take(wanted) {
                 self.output.push(Sample {
-                    timestamp_ms: message.timestamp_ms,
+                    timestamp_ms: message.own_time_ms.unwrap_or(message.timestamp_ms),
                     key: None,
                     payload: Some(text(&message.payload)),
                     mqtt_topic: Some(text(&message.topic)),
@@ -131,12 +166,4 @@ impl Trial {
             }
         }
     }
-}
-
-fn mqtt_topic(output: &Record) -> Option<&[u8]> {
-    let mut headers = output.headers.iter();
-    headers
-        .find(|it| it.key == edge_site::headers::TOPIC)?
-        .value
-        .as_deref()
 }

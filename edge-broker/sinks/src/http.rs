@@ -9,17 +9,18 @@ mod body;
 mod config;
 mod headers;
 mod influx;
+mod omissions;
 mod poster;
 mod refusal;
 mod resend;
 mod secrets;
 mod server;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use alarm_codes::AlarmCode;
 use door::background::{self, BoxFuture};
+use door::lock;
 use edge_site::{CursorKind, LossCause, TopicPartition};
 use host::table::counted;
 use smol::future::zip;
@@ -29,6 +30,7 @@ use uplink::{Client, Kind, Problem, Shell, UplinkStatus, dead_letter};
 
 use self::body::{Body, Builder, Layout};
 pub use self::config::{HttpConfig, HttpSettings};
+use self::omissions::Omissions;
 use self::poster::{Action, Answer, Batch, Poster, ReadRequest};
 pub use self::secrets::{webhook_path, without_webhook_path};
 use self::server::Server;
@@ -42,9 +44,7 @@ pub struct Http {
     sink: Arc<Sink>,
     server: Server,
     layout: Arc<Layout>,
-    /// The number of messages from which fields were omitted because of the limits of an InfluxDB
-    /// line.
-    shortened: AtomicU64,
+    omissions: Mutex<Omissions>,
 }
 
 impl Http {
@@ -60,7 +60,7 @@ impl Http {
         let http = Arc::new(Http {
             server,
             layout: Arc::new(Layout::of(&config.http)),
-            shortened: AtomicU64::new(0),
+            omissions: Mutex::default(),
             sink: Arc::new(sink),
         });
         let running = http.clone();
@@ -151,7 +151,7 @@ impl Http {
                 break;
             }
         }
-        (self.shortened).fetch_add(builder.shortened(), Ordering::Relaxed);
+        lock(&self.omissions).add(builder.omissions());
         batch.body = if builder.bytes() <= INLINE_BYTES_MAX {
             builder.finish()
         } else {
@@ -192,11 +192,9 @@ impl Client for Http {
 
     fn status(&self) -> UplinkStatus {
         let mut status = self.sink.status();
-        let shortened = self.shortened.load(Ordering::Relaxed);
-        status.notes.extend((shortened > 0).then(|| {
-            let messages = counted(shortened, "message");
-            format!("{messages} had over 256 fields or too long a name, and went without those")
-        }));
+        let omissions = lock(&self.omissions);
+        status.notes.extend(omissions.notes());
+        status.alarms.extend(omissions.alarm());
         status
     }
 

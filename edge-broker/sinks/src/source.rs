@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use door::background;
 use edge_site::{
-    Correction, OnDamage, RecordBatch, RecordView, Site, Topic, TopicPartition, Unpacked,
-    corrected_ms,
+    Correction, OnDamage, RecordBatch, Site, Topic, TopicPartition, Unpacked, corrected_ms,
 };
 use kafka_wire::{BatchBuilder, Compression};
-use routes::{Routes, RoutesNow};
+use routes::{Routes, RoutesNow, View};
 use uplink::resend::{Chunk, Stored};
 
 use crate::line::Coordinates;
@@ -33,7 +32,7 @@ pub(crate) enum Pushed {
 
 /// Collects the records of one batch.
 pub(crate) trait Encoder: Send + 'static {
-    fn push(&mut self, coordinates: Coordinates<'_>, record: &RecordView<'_>) -> Pushed;
+    fn push(&mut self, coordinates: Coordinates<'_>, view: &View<'_>) -> Pushed;
 }
 
 /// The log, as the uplinks read it.
@@ -174,7 +173,7 @@ impl Decoder {
                 timestamp_ms: corrected_ms(corrections, offset, record.timestamp_ms),
                 mqtt_topic: view.topic(),
             };
-            match encoder.push(coordinates, &record) {
+            match encoder.push(coordinates, &view) {
                 Pushed::Full => return false,
                 Pushed::WithoutFields => part.without_fields += 1,
                 Pushed::Taken(bytes) => {

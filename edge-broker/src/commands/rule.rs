@@ -12,7 +12,7 @@ use host::failure::{Exit, Failure};
 use host::table::{Table, counted};
 use host::times;
 use host::units::{show_bytes, show_count, show_time};
-use rules::{Counts, Review, Trial};
+use rules::{Counts, Review, Trial, TrialScope};
 
 use super::progress::Progress;
 use crate::cli::rules::{RuleCommand, TryArgs};
@@ -71,6 +71,9 @@ fn render_list(rules: &[Rule]) -> String {
         for note in notes(&rule.counts, &rule.review) {
             let _ = writeln!(text, "{}: {note}", rule.name);
         }
+        if let Some(zone) = &rule.review.time_zone {
+            let _ = writeln!(text, "{}: its time zone is {}", rule.name, escape(zone));
+        }
     }
     text
 }
@@ -99,14 +102,17 @@ pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = St
 }
 
 async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure> {
-    let rules = Config::load(&args.common.flags())?
-        .without_mistakes()?
-        .rules;
+    let config = Config::load(&args.common.flags())?.without_mistakes()?;
+    let mut rules = rules::with_inherited_times(&config.rules).into_iter();
+    let rule = rules.find(|rule| rule.name == args.name);
     let request = TrialRequest {
         name: args.name.clone(),
-        rule: rules.into_iter().find(|rule| rule.name == args.name),
-        since_ms: times::flag("--since", &args.since, door::wall_ms())?,
-        samples: args.count,
+        scope: TrialScope {
+            since_ms: times::flag("--since", &args.since, door::wall_ms())?,
+            samples: args.count,
+            time_zone: rule.is_some().then_some(config.site.time_zone),
+        },
+        rule,
     };
     let mut lines = args
         .common

@@ -31,6 +31,7 @@ impl Config {
         problems.extend(self.referee(locator));
         problems.extend(self.ack_level_problem(locator));
         problems.extend(self.rule_problems(locator));
+        problems.extend(self.time_zone_problem(locator));
         problems
     }
 

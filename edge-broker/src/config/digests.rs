@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use admin::uplinks::{Target, UplinkConfig};
 use admin::{Digests, digest};
 use edge_site::CENTRAL;
-use rules::RuleConfig;
+use rules::{RuleConfig, Zone};
 use serde_json::{Value, json};
 
 use super::Config;
@@ -71,6 +71,10 @@ impl Config {
             named => json!(named.to_lowercase()),
         };
         add("site.referee", referee);
+        // Left out unless a rule needs it, because the machines of a site may differ in it.
+        if let Some(zone) = Zone::in_force(&self.site.time_zone, &self.rules) {
+            add("site.time_zone", json!(zone.name));
+        }
         add("[topics]", json!(self.topics));
         add(ROUTES, self.routes.iter().map(route_digest_input).collect());
         add(
@@ -132,6 +136,9 @@ fn rule_digest_input(rule: &RuleConfig) -> String {
         &mut rule.mqtt_topic,
         &mut rule.publish,
         &mut rule.payload,
+        &mut rule.alarm,
+        &mut rule.clear,
+        &mut rule.timestamp,
     ];
     expressions
         .into_iter()

@@ -2,7 +2,7 @@
 //! in rules.
 
 use routes::Routes;
-use rules::RuleConfig;
+use rules::{RuleConfig, Zone};
 use toml::{Table, Value};
 
 use super::{Config, KeyLocator, Problem, tolerated};
@@ -56,6 +56,12 @@ impl Config {
         let line = line.copied().unwrap_or(0);
         let message = format!("in the rule {}, {key} {reason}", self.rules[position].name);
         Problem::at(&self.source.to_string(), line, &path, message)
+    }
+
+    pub(super) fn time_zone_problem(&self, locator: &KeyLocator<'_>) -> Option<Problem> {
+        let name = Some(&self.site.time_zone).filter(|name| !name.is_empty())?;
+        let reason = Zone::of_setting(name).err()?;
+        Some(locator.problem("site.time_zone", format!("site.time_zone {reason}")))
     }
 
     pub(super) fn rule_problems(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {

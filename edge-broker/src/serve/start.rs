@@ -113,7 +113,8 @@ async fn start_on_log(
     let uplinks = Uplinks::start(&config.uplinks, &site, &broker);
     let uplinks = parts.add(Stage::Uplink, Arc::new(uplinks));
     let (routes, publisher) = (broker.routes_now(), broker.rule_publisher());
-    let rules = Arc::new(Rules::start(&config.rules, &site, routes, publisher));
+    let settings = (&config.rules[..], &config.site.time_zone[..]);
+    let rules = Arc::new(Rules::start(settings, broker.history(), routes, publisher));
     parts.add(
         Stage::Uplink,
         Arc::new(RulesPart(rules.clone(), site.clone())),

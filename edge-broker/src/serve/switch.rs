@@ -160,7 +160,7 @@ impl Gateway {
             .iter()
             .for_each(|note| log::info!("{note}"));
         app.uplinks.start_missing(&new.uplinks, &app.broker);
-        app.rules.set(&new.rules);
+        app.rules.set(&new.rules, &new.site.time_zone);
         self.publish(new, prepared.wear_budget);
         app.announce_reload().await;
     }

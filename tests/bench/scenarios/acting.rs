@@ -1,6 +1,7 @@
 //! Rules that publish: the time from a press to the output, and what rules cost.
 
 mod delay;
+pub mod flood;
 mod writes;
 
 use std::io;

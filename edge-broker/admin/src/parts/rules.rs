@@ -28,12 +28,13 @@ impl Part for RulesPart {
             report.alarms.extend(alarm);
             report.alarms.extend(expiry_alarm(&config, now_ms));
             site::add_losses(&mut report.ledger, &cursor.ledger, &cursor.name);
-            let review = state.map(|it| Review::of(&self.1, &it.config, &it.counts, &it.warnings));
+            let review = state
+                .map(|it| Review::of(&self.1, (&it.config, &it.zone), &it.counts, &it.warnings));
             report.rules.push(report::Rule {
                 name: name.to_owned(),
-                from: config.from,
+                from: state.map(|it| it.config.from.clone()).unwrap_or_default(),
+                publish: config.topic_expression(),
                 to: config.to,
-                publish: config.publish,
                 waiting: cursor.waiting,
                 counts: state.map(|it| it.counts).unwrap_or_default(),
                 review: review.unwrap_or_default(),
@@ -42,7 +43,7 @@ impl Part for RulesPart {
     }
 
     fn stop(self: Arc<Self>) -> Boxed<()> {
-        Box::pin(async move { self.0.set(&[]) })
+        Box::pin(async move { self.0.set(&[], "") })
     }
 }
 

@@ -24,12 +24,7 @@ fn is_printable_ascii(text: &[u8]) -> bool {
 }
 
 fn is_accepted_unicode(text: &[u8]) -> bool {
-    str::from_utf8(text).is_ok_and(|text| !text.contains(is_rejected))
-}
-
-fn is_rejected(letter: char) -> bool {
-    let code = u32::from(letter);
-    letter.is_control() || matches!(code, 0xfdd0..=0xfdef) || code & 0xfffe == 0xfffe
+    str::from_utf8(text).is_ok_and(|text| !text.contains(door::is_refused_in_mqtt))
 }
 
 impl Publish {

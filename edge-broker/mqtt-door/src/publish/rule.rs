@@ -73,6 +73,8 @@ fn packet(message: &RuleMessage) -> Publish {
     if (1..=usize::from(u16::MAX)).contains(&via.len()) && is_accepted(via) {
         properties.user.push((Bytes::from_static(VIA), via.clone()));
     }
+    let own_time = message.own_time_ms.map(|ms| ms.to_string().into());
+    (properties.user).extend(own_time.map(|ms| (Bytes::from_static(routes::OWN_TIME), ms)));
     Publish {
         qos: QoS::AtLeastOnce,
         retain: message.retain,

@@ -2,22 +2,33 @@
 //! no I/O.
 
 use super::publishing::EXAMPLE;
-use super::{Problem, RuleConfig, wrong};
+use super::{Problem, RuleConfig, is_set, wrong};
+use crate::Zone;
 use crate::engine::{Band, Reduction, Rule, Shape};
-use crate::expr::{self, Expr, Fields, Function, Mistake, Path, Select};
+use crate::expr::{self, Expr, Fields, Function, Mistake, Path, Select, Topics};
+use crate::sparkplug::NAMESPACE;
 
 impl RuleConfig {
-    /// Compiles the rule in order to check it, for which the name of the site does not matter.
+    /// Compiles the rule in order to check it, for which the site and its zone do not matter.
     pub(crate) fn compile(&self) -> Result<Rule, Problem> {
-        self.compile_at("site")
+        self.compile_at("site", &Zone::default())
     }
 
-    pub(crate) fn compile_at(&self, site: &str) -> Result<Rule, Problem> {
+    pub(crate) fn compile_at(&self, site: &str, zone: &Zone) -> Result<Rule, Problem> {
+        self.with_alarm_defaults()?.compile_expanded(site, zone)
+    }
+
+    fn compile_expanded(&self, site: &str, zone: &Zone) -> Result<Rule, Problem> {
         self.check_publishing()?;
-        let mut fields = Fields::at_site(site);
+        let mut fields = Fields::at_site(site, &zone.offsets);
         let shape = self.shape(&mut fields)?;
-        let reduction = self.reduction(&mut fields)?;
-        let select = self.selection(&mut fields)?;
+        let (select, reduction) = if self.is_alarm() {
+            let (select, reduction) = self.alarm_output(&mut fields)?;
+            (Some(select), reduction)
+        } else {
+            let reduction = self.reduction(&mut fields, zone)?;
+            (self.selection(&mut fields)?, reduction)
+        };
         if shape.each.is_none() && fields.uses_item() {
             let remedy = "name its list, as in each = \"payload.values\"";
             return wrong(
@@ -38,7 +49,7 @@ impl RuleConfig {
 
     /// Joins the settings that determine which outputs a stored state belongs to. Empty if none of
     /// them is set.
-    fn scope(&self) -> String {
+    pub(super) fn scope(&self) -> String {
         match [&self.each, &self.key, &self.mqtt_topic].map(|it| it.trim()) {
             ["", "", ""] => String::new(),
             [each, key, mqtt_topic] => format!("{each}\0{key}\0{mqtt_topic}\0"),
@@ -47,7 +58,8 @@ impl RuleConfig {
 
     fn shape(&self, fields: &mut Fields) -> Result<Shape, Problem> {
         let each = expression("each", &self.each, fields)?;
-        if fields.uses_item() || matches!(each, Some(Expr::Literal(_) | Expr::Column(_))) {
+        let is_foreign = fields.uses_item() || !fields.latest.is_empty();
+        if is_foreign || matches!(each, Some(Expr::Literal(_) | Expr::Column(_))) {
             let needed = "needs a list in payload, as in \"payload.values\"";
             return wrong("each", format!("{needed}: {}", self.each));
         }
@@ -63,12 +75,23 @@ impl RuleConfig {
             let needed = "needs a topic without +, # and a leading $, as in \"topic || '/mean'\"";
             return wrong(key, format!("{needed}: {text}"));
         }
+        let filter = expression("where", &self.filter, fields)?;
+        let topics = if self.decodes_sparkplug() {
+            // Births count whatever `where` says.
+            Some(Topics::with_prefix(NAMESPACE))
+        } else {
+            filter.as_ref().and_then(Expr::required_topics)
+        };
         Ok(Shape {
             reads_text: self.plain_text,
+            decodes_sparkplug: self.decodes_sparkplug(),
+            topics,
             each,
-            filter: expression("where", &self.filter, fields)?,
+            list_identity: format!("{}\0{}", self.each, self.decode),
+            filter,
             key: expression("key", &self.key, fields)?,
             mqtt_topic,
+            timestamp: expression("timestamp", &self.timestamp, fields)?,
         })
     }
 
@@ -90,7 +113,7 @@ impl RuleConfig {
         Ok(Some(select))
     }
 
-    fn reduction(&self, fields: &mut Fields) -> Result<Reduction, Problem> {
+    fn reduction(&self, fields: &mut Fields, zone: &Zone) -> Result<Reduction, Problem> {
         let mut identity = self.scope();
         let mut bands = Vec::new();
         for text in &self.deadband {
@@ -99,9 +122,9 @@ impl RuleConfig {
             identity = identity + &name + "\0";
             bands.push(band);
         }
-        match (self.window_s, bands.is_empty()) {
-            (0, true) => Ok(Reduction::None),
-            (0, false) => Ok(Reduction::Deadband {
+        match (self.periods(&zone.offsets)?, bands.is_empty()) {
+            (None, true) => Ok(Reduction::None),
+            (None, false) => Ok(Reduction::Deadband {
                 bands,
                 identity,
                 heartbeat_ms: self.heartbeat_s * 1000,
@@ -110,12 +133,13 @@ impl RuleConfig {
                 "deadband",
                 "does not go with window_s: write a second rule that reads this one's output",
             ),
-            _ if self.select.trim().is_empty() && self.payload.trim().is_empty() => wrong(
+            _ if !is_set(&self.select) && !is_set(&self.payload) => wrong(
                 "window_s",
                 "needs select, as in select = \"avg(payload.temp) AS temp, count(*) AS n\"",
             ),
-            (seconds, true) => Ok(Reduction::Window {
-                length_ms: seconds as i64 * 1000,
+            (Some(periods), true) => Ok(Reduction::Window {
+                periods,
+                identity: [&self.from[..], &identity, &self.select, &self.payload].join("\0"),
             }),
         }
     }
@@ -131,7 +155,11 @@ fn problem_of(key: &'static str, Mistake(reason): Mistake) -> Problem {
     Problem { key, reason }
 }
 
-fn expression(key: &'static str, text: &str, fields: &mut Fields) -> Result<Option<Expr>, Problem> {
+pub(super) fn expression(
+    key: &'static str,
+    text: &str,
+    fields: &mut Fields,
+) -> Result<Option<Expr>, Problem> {
     let mut expr = match text.trim_end() {
         "" => return Ok(None),
         text => expr::condition(text).map_err(|it| problem_of(key, it))?,

@@ -2,7 +2,7 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{Problem, RuleConfig, wrong};
+use super::{Problem, RuleConfig, is_set, wrong};
 use crate::engine::{Delay, Publishing};
 use crate::expr::{Column, Expr, Fields, Function, Row};
 
@@ -16,6 +16,9 @@ const KEYS: [&str; 6] = [
     "hold_s",
 ];
 
+/// The settings that version 0.8 does not know.
+const NEWER_KEYS: [&str; 5] = ["alarm", "clear", "decode", "timestamp", "window_from"];
+
 /// The default of `expiry_s` up to version 0.8. A rule that lacks the key still starts with it.
 const FORMER_EXPIRY_S: u64 = 60;
 
@@ -24,19 +27,23 @@ pub(super) const EXAMPLE: &str = "as in publish = \"'alarm/' || topic\"";
 impl RuleConfig {
     /// Whether the rule's output goes to MQTT subscribers.
     pub fn publishes(&self) -> bool {
-        is_set(&self.publish)
+        is_set(&self.publish) || self.is_alarm()
+    }
+
+    fn retains(&self) -> bool {
+        self.retain || self.is_alarm()
     }
 
     /// The `expiry_s` with which the rule runs.
     pub fn expiry_s_in_force(&self) -> u64 {
-        let default = if self.retain { 0 } else { FORMER_EXPIRY_S };
+        let default = if self.retains() { 0 } else { FORMER_EXPIRY_S };
         self.expiry_s.unwrap_or(default)
     }
 
     /// The mistake of a rule that needs `expiry_s`, because no value suits both an alarm and a
     /// command.
     pub fn missing_expiry(&self) -> Option<Problem> {
-        let is_missing = self.publishes() && !self.retain && self.expiry_s.is_none();
+        let is_missing = self.publishes() && !self.retains() && self.expiry_s.is_none();
         is_missing.then(|| Problem {
             key: "expiry_s",
             reason: format!(
@@ -52,8 +59,12 @@ impl RuleConfig {
     pub fn to_json(&self) -> Json {
         let mut all = json!(self);
         all["expiry_s"] = self.expiry_s.unwrap_or(FORMER_EXPIRY_S).into();
-        if let Some(keys) = all.as_object_mut().filter(|_| !self.publishes()) {
-            KEYS.iter().for_each(|key| drop(keys.remove(*key)));
+        let default = json!(RuleConfig::default());
+        if let Some(keys) = all.as_object_mut() {
+            keys.retain(|key, value| {
+                let is_unused = NEWER_KEYS.contains(&&key[..]) && *value == default[key];
+                !is_unused && (self.publishes() || !KEYS.contains(&&key[..]))
+            });
         }
         all
     }
@@ -123,6 +134,7 @@ impl RuleConfig {
             (true, true) => clash("select", "payload"),
             _ if has_silence && self.hold_s > 0 => clash("hold_s", "silence_s"),
             _ if has_silence && self.window_s > 0 => clash("window_s", "silence_s"),
+            _ if self.is_alarm() => Ok(()),
             (false, false) if has_silence => {
                 wrong("silence_s", "needs an output, as in payload = \"silent\"")
             }
@@ -174,10 +186,6 @@ impl RuleConfig {
             delay_ms: self.silence_s.max(self.hold_s) * 1000,
         }))
     }
-}
-
-fn is_set(text: &str) -> bool {
-    !text.trim().is_empty()
 }
 
 /// Whether the start of a topic expression is beyond the control of the payload. `is_whole` means

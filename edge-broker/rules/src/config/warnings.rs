@@ -7,13 +7,14 @@ use door::toml_string;
 use routes::{RouteSummary, Routes};
 
 use super::{Problem, RuleConfig};
+use crate::Zone;
 use crate::engine::{Band, Reduction, Rule};
 use crate::expr::{self, Expr, Fragment, Function, Path, TopicPattern};
 
 impl RuleConfig {
     /// The likely mistakes in the rule. None of them keeps it from running.
     pub fn warnings(&self, routes: &Routes) -> Vec<Problem> {
-        let Ok(rule) = self.compile_at(routes.site_name()) else {
+        let Ok(rule) = self.compile_at(routes.site_name(), &Zone::default()) else {
             return Vec::new();
         };
         let filter = rule.shape.filter.as_ref();

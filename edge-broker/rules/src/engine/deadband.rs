@@ -6,11 +6,12 @@
 use std::collections::HashMap;
 use std::hash::Hasher;
 
+use routes::check_own_time;
 use siphasher::sip128::{Hasher128, SipHasher13};
 
 use super::key_of;
-use super::steps::{ENTRY_BYTES, Step, Steps};
-use crate::expr::{Expr, Row, Value};
+use super::steps::{Step, Steps};
+use crate::expr::{Expr, Function, Row, Value};
 
 /// Identifies a key in stored state. The hash also covers the names of the deadband's fields, so
 /// changing them starts with fresh state.
@@ -18,6 +19,9 @@ pub type KeyHash = [u8; 16];
 
 /// The bytes of one field in a stored state: its kind, and its number or hash.
 const FIELD_BYTES: usize = 9;
+
+/// The state of an alarm is stored again after this long, so that retention does not delete it.
+const REFRESH_MS: u64 = 86_400_000;
 
 /// The outcome of passing a row to a deadband or a window.
 pub enum Verdict {
@@ -116,11 +120,6 @@ impl Deadband {
         }
     }
 
-    /// An upper bound on the bytes that the state of one key adds to a step.
-    pub fn state_bytes(&self) -> usize {
-        ENTRY_BYTES + FIELD_BYTES * (self.bands.len() + 1)
-    }
-
     /// Starts on a new message. Call this before judging its rows, while it still has its record's
     /// own key.
     pub fn begin(&mut self, message: &Row<'_>) {
@@ -135,10 +134,21 @@ impl Deadband {
             return Verdict::WithoutFields;
         }
         let key = self.hash(row);
-        if self.compare(key, row.timestamp_ms) == Comparison::Same && self.recovering.is_none() {
+        // A reading from before the last one that was written says nothing about what follows that.
+        let is_older = |(own_ms, written_ms)| {
+            own_ms < written_ms && check_own_time(written_ms, row.timestamp_ms).is_ok()
+        };
+        if row
+            .own_time_ms
+            .zip(self.written_ms(key))
+            .is_some_and(is_older)
+        {
+            return Verdict::Changed;
+        }
+        if self.compare(key, row.time_ms()) == Comparison::Same && self.recovering.is_none() {
             return Verdict::Unchanged;
         }
-        if !self.write(key, row.timestamp_ms, step, steps) {
+        if !self.write(key, row.time_ms(), step, steps) {
             return Verdict::OverLimit;
         }
         if let Some(input) = self.recovering
@@ -151,10 +161,33 @@ impl Deadband {
 
     /// Makes the fields of a row the current ones, and returns whether it has any.
     pub fn read(&mut self, row: &Row<'_>) -> bool {
+        let is_raised = self.is_alarm() && self.is_raised(self.hash(row));
+        let row = &Row { is_raised, ..*row };
         self.fields.clear();
         self.fields
             .extend(self.bands.iter().map(|band| band.field(row)));
         self.fields.iter().any(|field| *field != Field::Missing)
+    }
+
+    fn is_alarm(&self) -> bool {
+        matches!(self.bands[0].value, Expr::Call(Function::Alarm, _))
+    }
+
+    fn is_raised(&self, key: KeyHash) -> bool {
+        let raised = Field::other(&Value::Bool(true));
+        self.last.get(&key).is_some_and(|it| *it.fields == [raised])
+    }
+
+    /// Keeps the state of an alarm that has not changed for long. Between `alarm` and `clear`, a
+    /// rule that had lost it would end the alarm.
+    pub fn refresh(&mut self, key: KeyHash, now_ms: i64, step: &mut Step) {
+        if self.is_alarm()
+            && let Some(last) = self.last.get_mut(&key)
+            && last.timestamp_ms.abs_diff(now_ms) >= REFRESH_MS
+        {
+            last.timestamp_ms = now_ms;
+            step.remember(key, Some(last.encode()));
+        }
     }
 
     pub fn compare(&self, key: KeyHash, now_ms: i64) -> Comparison {
@@ -310,9 +343,15 @@ impl Band {
                 if self.width > 0.0 && value.text().is_some() && value.cast_to_number().is_some() {
                     row.note_mistyped(&[&self.value]);
                 }
-                Field::Other(SipHasher13::new().hash(&value.json()).h1)
+                Field::other(&value)
             }
         }
+    }
+}
+
+impl Field {
+    fn other(value: &Value<'_>) -> Field {
+        Field::Other(SipHasher13::new().hash(&value.json()).h1)
     }
 }
 

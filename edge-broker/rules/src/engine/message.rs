@@ -1,26 +1,28 @@
-//! Runs one message through a rule. All its outputs go into one step.
+//! Runs one message through a rule. The output of each of its rows stays together in one step.
 
 mod publishing;
 
 use std::cell::Cell;
 use std::mem::take;
 
-use edge_site::{Now, Record, record_bytes};
+use edge_site::{Now, Record};
 use kafka_wire::Bytes;
-use routes::{View, spooled_header};
+use routes::{Implausible, View, input_topic_header, own_time_header, spooled_header};
 use serde_json::Value as Json;
 
 use super::deadband::{Deadband, Verdict};
+use super::lists::{Lists, Progress};
 use super::newest::Newest;
 use super::outlet::Outlet;
-use super::shape::Shape;
+use super::shape::{Shape, TimeFault};
 use super::steps::{STEP_BYTES_MAX, Step, Steps};
-use super::timers::Timers;
-use super::window::Windows;
-use crate::expr::{Row, Select, Value};
+use super::timers::{Delay, Timers};
+use super::window::{Reading, Windows};
+use super::{Fed, Input};
+use crate::expr::{Lookups, Row, Select, Value};
 
 /// The maximum length of an `each` list.
-const ELEMENTS_MAX: usize = 1000;
+const ELEMENTS_MAX: usize = 10_000;
 
 /// Why a rule cannot work on a row.
 #[derive(Clone, Copy)]
@@ -39,91 +41,159 @@ pub struct Message<'e> {
     pub rule: &'e Bytes,
     pub shape: &'e Shape,
     pub select: Option<&'e Select>,
+    pub outlet: Option<&'e Outlet>,
     pub deadband: Option<&'e mut Deadband>,
-    pub windows: Option<&'e mut Windows>,
+    pub windows: Option<&'e mut (dyn Windows + 'static)>,
     pub timers: &'e mut Timers,
     pub newest: &'e mut Newest,
+    pub lists: &'e mut Lists,
     pub steps: &'e mut Steps,
+    /// Why the present row has no time of its own.
+    pub time_fault: Option<TimeFault>,
+}
+
+/// The row of a message whose payload is not parsed yet.
+pub fn unread<'r>(view: &'r View<'r>, shape: &Shape) -> Row<'r> {
+    Row {
+        topic: view.topic(),
+        key: view.record.key,
+        client: view.sender(),
+        timestamp_ms: view.record.timestamp_ms,
+        own_time_ms: view.own_time_ms(view.record.timestamp_ms),
+        awaits_own_time: shape.timestamp.is_some(),
+        ..Row::default()
+    }
+}
+
+/// Whether `where` excludes a message whatever its payload is. Such a message is not parsed, so the
+/// fields of other devices in the same topic do not count as missing or mistyped.
+pub fn is_foreign(unread: &Row<'_>, shape: &Shape, outlet: Option<&Outlet>) -> bool {
+    let excludes = |is_silent| {
+        shape.excludes_unread(&Row {
+            is_silent,
+            ..*unread
+        })
+    };
+    let has_silence = outlet.is_some_and(|it| it.settings.delay == Delay::Silence);
+    excludes(false) && (!has_silence || excludes(true))
 }
 
 impl Message<'_> {
-    pub fn run(mut self, outlet: Option<&Outlet>) {
-        let is_needed = outlet.is_none_or(|it| it.settings.reads_payload);
-        let value = self.view.record.value.filter(|_| is_needed);
-        let payload = self.shape.payload(value);
+    /// Processes a message that is not [foreign](is_foreign).
+    pub fn run(mut self, unread: &Row<'_>, payload: Option<&Json>, input: &Input<'_>) -> Fed {
         let faults = Cell::default();
         let message = Row {
-            payload: payload.as_ref(),
+            payload,
             faults: Some(&faults),
-            topic: self.view.topic(),
-            key: self.view.record.key,
-            client: self.view.sender(),
-            timestamp_ms: self.view.record.timestamp_ms,
-            ..Row::default()
+            ..*unread
         };
         if let Some(deadband) = &mut self.deadband {
             deadband.begin(&message);
         }
         // This is taken back as soon as one of the message's rows passes.
         self.step.counts.excluded = self.shape.filter.is_some().into();
-        if let Some(outlet) = outlet {
-            self.publish(outlet, &message);
-        } else if payload.is_some() && self.shape.each.is_none() {
-            self.take(&message);
-        } else if !self.shape.excludes_unread(&message) {
-            match self.shape.list(&message) {
-                Some(list) => self.process_list(&message, list),
-                None if payload.is_none() => self.pass_or_skip(&message, Obstacle::Unparsed),
-                None => self.pass_or_skip(&message, Obstacle::Incomplete),
+        let is_parsed =
+            payload.is_some() || self.outlet.is_some_and(|it| !it.settings.reads_payload);
+        let is_whole = is_parsed && self.shape.each.is_none();
+        let list = self.shape.list(&message);
+        let mut paused = None;
+        match list {
+            _ if is_whole => self.process_row(&message, input),
+            _ if self.outlet.is_none() && self.shape.excludes_unread(&message) => {}
+            Some(list) if list.len() <= ELEMENTS_MAX => {
+                paused = self.process_list(&message, list, input);
             }
+            _ => self.process_unreadable(&message, list),
         }
         let counts = &mut self.step.counts;
-        counts.faults = faults.get();
+        counts.faults |= faults.get();
         counts.missing = (counts.faults.missing != 0).into();
         counts.mistyped = (counts.faults.mistyped != 0).into();
+        let Some(progress) = paused else {
+            return Fed::Whole;
+        };
+        self.lists.pause(progress, *counts);
+        Fed::InPart
     }
 
-    fn process_list(&mut self, message: &Row<'_>, list: &[Json]) {
-        let rows = list.iter().map(|item| Row {
-            item: Some(item),
-            ..*message
-        });
-        if list.len() <= ELEMENTS_MAX && self.fits(rows.clone()) {
-            return rows.for_each(|row| self.take(&row));
+    /// Queues the output of each element by itself. Returns its progress if it has to pause.
+    fn process_list(
+        &mut self,
+        message: &Row<'_>,
+        list: &[Json],
+        input: &Input<'_>,
+    ) -> Option<Progress> {
+        let record = &self.view.record;
+        let mut progress = Progress::at_start(self.partition, record, &self.shape.list_identity);
+        if let Some((earlier, counts)) = self.lists.resume(&progress) {
+            progress = earlier;
+            self.step.counts = counts.unwrap_or(self.step.counts);
         }
-        if !self.may_pass(message) {
-            return self.skip(Obstacle::OverLimit);
+        for item in list.iter().skip(progress.done).map(Some) {
+            self.process_row(&Row { item, ..*message }, input);
+            progress.done += 1;
+            if self.step.bytes > 0 {
+                let mut step = self.step.take_output();
+                step.lists.insert(self.partition, progress);
+                self.steps.push(step);
+                if self.steps.is_full() {
+                    return Some(progress);
+                }
+            }
         }
-        // The message passes unchanged, so readers get newer values than the deadband knows.
+        None
+    }
+
+    fn process_row(&mut self, row: &Row<'_>, input: &Input<'_>) {
+        let lookups = input.last_values.map(Lookups::new);
+        let mut row = Row {
+            lookups: lookups.as_ref(),
+            awaits_own_time: false,
+            ..*row
+        };
+        let own_time_ms = self.shape.own_time_ms(&row);
+        row.own_time_ms = own_time_ms.unwrap_or(None);
+        self.time_fault = own_time_ms.err();
+        match self.outlet {
+            Some(outlet) => self.publish_row(outlet, &row, true),
+            None => self.take(&row),
+        }
+    }
+
+    /// Handles a message that is not JSON, lacks its list, or has too long a list.
+    fn process_unreadable(&mut self, message: &Row<'_>, list: Option<&Vec<Json>>) {
+        if let Some(outlet) = self.outlet {
+            return self.publish_row(outlet, message, false);
+        }
+        let obstacle = match list {
+            Some(_) => Obstacle::OverLimit,
+            None if message.payload.is_some() => Obstacle::Incomplete,
+            None => Obstacle::Unparsed,
+        };
+        // If the message passes unchanged, readers get newer values than the deadband knows.
         // Forgetting a key is safe at any time, so it need not be in the message's own step.
-        if let Some(deadband) = &mut self.deadband {
-            for row in rows {
-                let mut step = Step::default();
+        if self.may_pass(message)
+            && let Some(deadband) = &mut self.deadband
+        {
+            for item in list.into_iter().flatten().map(Some) {
+                let (row, mut step) = (Row { item, ..*message }, Step::default());
                 deadband.forget(&keyed(&row, self.shape.key(&row).as_deref()), &mut step);
                 self.steps.push(step);
             }
         }
-        self.pass_unread(message);
+        self.pass_or_skip(message, obstacle);
     }
 
-    /// Whether the outputs fit into one step even if every row is written. This is checked first,
-    /// because a row cannot be taken out of a window again.
-    fn fits<'r>(&self, rows: impl Iterator<Item = Row<'r>>) -> bool {
-        // Use a dummy MQTT topic, to count the extra headers of an output that has its own topic.
-        let empty = self.record(self.view.record.key, Some("/"), None);
-        let state_bytes = self.deadband.as_ref().map_or(0, |it| it.state_bytes());
-        let fixed_bytes = record_bytes(empty.parts().bytes()) + state_bytes;
-        let mut bytes = state_bytes;
-        let rows = rows.map(|row| row.without_faults());
-        rows.filter(|row| !self.shape.excludes(row)).all(|row| {
-            let key = self.shape.key(&row);
-            let row = keyed(&row, key.as_deref());
-            let topic = self.shape.mqtt_topic(&row);
-            let selected = self.select.map_or(0, |it| it.json(&row).len());
-            bytes += fixed_bytes + selected.max(self.payload_of(&row).map_or(0, |it| it.len()));
-            bytes += key.as_deref().map_or(0, str::len) + topic.map_or(0, |it| it.len());
-            bytes <= STEP_BYTES_MAX
-        })
+    /// Notes that the present row has passed `where`.
+    fn count_selected(&mut self) {
+        let counts = &mut self.step.counts;
+        counts.excluded = 0;
+        match self.time_fault {
+            None => {}
+            Some(TimeFault::Unreadable) => counts.time_unreadable = 1,
+            Some(TimeFault::Implausible(Implausible::TooEarly)) => counts.time_too_early = 1,
+            Some(TimeFault::Implausible(Implausible::Ahead)) => counts.time_ahead = 1,
+        }
     }
 
     /// Processes one row: the message itself, or one element of its list.
@@ -131,7 +201,7 @@ impl Message<'_> {
         if self.shape.excludes(input) {
             return;
         }
-        self.step.counts.excluded = 0;
+        self.count_selected();
         let key = self.shape.key(input);
         if key.is_none() && self.shape.key.is_some() {
             return self.pass_or_skip(input, Obstacle::Incomplete);
@@ -163,16 +233,19 @@ impl Message<'_> {
         };
         let topic = self.shape.mqtt_topic(row);
         let output_topic = topic.as_deref().map(str::as_bytes);
-        match windows.aggregate(
-            self.partition,
-            self.view,
-            &Row {
+        let reading = Reading {
+            now: self.now,
+            partition: self.partition,
+            view: self.view,
+            row: &Row {
                 output_topic,
                 ..*row
             },
-        ) {
-            true => Verdict::Unchanged,
-            false => Verdict::OverLimit,
+        };
+        if windows.aggregate(&reading, self.step, self.steps) {
+            Verdict::Unchanged
+        } else {
+            Verdict::OverLimit
         }
     }
 
@@ -225,7 +298,7 @@ impl Message<'_> {
             key: row.key.filter(|_| has_key),
             ..row
         });
-        let record = self.record(row.key, topic.as_deref(), self.payload_of(&row));
+        let record = self.record(&row, topic.as_deref(), self.payload_of(&row));
         if row.item.is_none() && record.parts().bytes() > STEP_BYTES_MAX {
             // A large record needs a frame of its own, and forgetting a key is safe at any time.
             let (states, bytes) = (take(&mut self.step.states), take(&mut self.step.bytes));
@@ -239,23 +312,30 @@ impl Message<'_> {
     }
 
     fn payload_of(&self, row: &Row<'_>) -> Option<Bytes> {
-        match row.item {
-            Some(item) => Some(Value::Json(item).json().into()),
+        let decoded = row.payload.filter(|_| self.shape.decodes_sparkplug);
+        match row.item.or(decoded) {
+            Some(json) => Some(Value::Json(json).json().into()),
             None => self.view.record.value.map(Bytes::copy_from_slice),
         }
     }
 
     fn write(&mut self, row: &Row<'_>, payload: Option<Bytes>) {
-        let record = self.record(row.key, self.shape.mqtt_topic(row).as_deref(), payload);
+        let record = self.record(row, self.shape.mqtt_topic(row).as_deref(), payload);
+        // A record of this size needs a frame of its own, which leaves no room for the progress.
+        if row.item.is_some() && record.parts().bytes() > STEP_BYTES_MAX {
+            return self.skip(Obstacle::OverLimit);
+        }
         self.step.write(self.partition, record);
     }
 
-    fn record(&self, key: Option<&[u8]>, topic: Option<&str>, value: Option<Bytes>) -> Record {
+    fn record(&self, row: &Row<'_>, topic: Option<&str>, value: Option<Bytes>) -> Record {
         let mut headers = (self.view).output_headers(self.rule, topic.map(str::as_bytes));
+        headers.extend(row.looked_up().map(input_topic_header));
+        headers.extend(row.own_time_ms.map(own_time_header));
         headers.extend(self.newest.spool_clock_behind_ms.map(spooled_header));
         Record {
             timestamp_ms: self.view.record.timestamp_ms,
-            key: key.map(Bytes::copy_from_slice),
+            key: row.key.map(Bytes::copy_from_slice),
             value,
             headers,
         }

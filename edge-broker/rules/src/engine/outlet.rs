@@ -56,6 +56,11 @@ impl Outlet {
         }
     }
 
+    /// Whether a message with this client id is one of the rule's own.
+    pub fn is_sender(&self, client_id: &[u8]) -> bool {
+        self.sender == client_id
+    }
+
     /// The age of a record, or `None` if it has expired.
     pub fn age_ms(&self, partition: u32, offset: i64, timestamp_ms: i64) -> Option<u64> {
         let age_ms = self.clock.wall_ms.saturating_sub(timestamp_ms).max(0) as u64;
@@ -75,7 +80,7 @@ impl Outlet {
     pub fn message(
         &self,
         content: Content<'_>,
-        age_ms: u64,
+        (age_ms, own_time_ms): (u64, Option<i64>),
         step: &Step,
     ) -> Option<(RuleMessage, usize)> {
         let Publishing {
@@ -90,6 +95,7 @@ impl Outlet {
             via,
             retain,
             timestamp_ms: self.clock.wall_ms,
+            own_time_ms,
             expiry_s: (expiry_ms > 0 && !retain).then_some(left_s),
         };
         let bytes = self.publisher.frame_bytes(&message)?;
@@ -99,17 +105,10 @@ impl Outlet {
     /// Publishes the row of a window, or counts it as skipped or expired. The caller splits a step
     /// that overflows.
     pub fn publish_row(&self, row: &Record, age_ms: Option<u64>, step: &mut Step) {
-        let header = |name: &[u8]| {
-            row.headers
-                .iter()
-                .find(|it| it.key == name)?
-                .value
-                .as_deref()
-        };
         let message = |age_ms| {
-            let via = header(headers::VIA).unwrap_or_default();
-            let content = [header(headers::TOPIC)?, row.value.as_deref()?, via];
-            self.message(content, age_ms, &Step::default())
+            let via = header(row, headers::VIA).unwrap_or_default();
+            let content = [header(row, headers::TOPIC)?, row.value.as_deref()?, via];
+            self.message(content, (age_ms, own_time_ms(row)), &Step::default())
         };
         match age_ms.map(message) {
             Some(Some(message)) => step.publish(message),
@@ -117,4 +116,18 @@ impl Outlet {
             None => step.counts.expired += 1,
         }
     }
+}
+
+/// The value of a header of an output.
+pub fn header<'o>(output: &'o Record, name: &[u8]) -> Option<&'o [u8]> {
+    let found = output.headers.iter().find(|it| it.key == name);
+    found?.value.as_deref()
+}
+
+/// The own time in the headers of an output.
+pub fn own_time_ms(output: &Record) -> Option<i64> {
+    str::from_utf8(header(output, routes::OWN_TIME)?)
+        .ok()?
+        .parse()
+        .ok()
 }

@@ -2,9 +2,10 @@
 
 use std::borrow::Cow;
 
+use routes::Implausible;
 use serde_json::Value as Json;
 
-use crate::expr::{Expr, Row, Value};
+use crate::expr::{Expr, Row, Topics, Value};
 
 /// The largest payload that is parsed, because parsed JSON can take thirty times the memory. A
 /// larger one counts as unreadable.
@@ -18,20 +19,54 @@ const NAME_BYTES_MAX: usize = 1024;
 pub struct Shape {
     /// Whether a payload that is not JSON is read as text (`plain_text`).
     pub reads_text: bool,
+    pub decodes_sparkplug: bool,
+    /// Messages on other MQTT topics are of no concern to the rule.
+    pub topics: Option<Topics>,
     pub each: Option<Expr>,
+    /// The settings that decide which list a payload has.
+    pub list_identity: String,
     pub filter: Option<Expr>,
     pub key: Option<Expr>,
     pub mqtt_topic: Option<Expr>,
+    pub timestamp: Option<Expr>,
+}
+
+/// Why a rule does not use the value of its `timestamp`.
+#[derive(Clone, Copy)]
+pub enum TimeFault {
+    Unreadable,
+    Implausible(Implausible),
+}
+
+/// Parses a payload. With `reads_text`, one that is not JSON may be a string.
+pub fn parse_payload(bytes: &[u8], reads_text: bool) -> Option<Json> {
+    let bytes = Some(bytes).filter(|it| it.len() <= PAYLOAD_BYTES_MAX)?;
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    match serde_json::from_slice(bytes) {
+        Ok(json) => Some(json),
+        Err(_) if reads_text => plain_text(bytes).map(Json::from),
+        Err(_) => None,
+    }
 }
 
 impl Shape {
     pub fn payload(&self, value: Option<&[u8]>) -> Option<Json> {
-        let bytes = value.filter(|it| it.len() <= PAYLOAD_BYTES_MAX)?;
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        match serde_json::from_slice(bytes) {
-            Ok(json) => Some(json),
-            Err(_) if self.reads_text => plain_text(bytes).map(Json::from),
-            Err(_) => None,
+        parse_payload(value?, self.reads_text)
+    }
+
+    /// The time at which a row's reading was taken, if that is known.
+    pub fn own_time_ms(&self, row: &Row<'_>) -> Result<Option<i64>, TimeFault> {
+        let Some(timestamp) = &self.timestamp else {
+            return Ok(row.own_time_ms);
+        };
+        let time_ms = timestamp.value(&row.without_faults()).time_ms();
+        match time_ms.ok_or(TimeFault::Unreadable)? {
+            // That is the arrival, which may yet be corrected.
+            time_ms if time_ms == row.timestamp_ms && row.own_time_ms.is_none() => Ok(None),
+            time_ms => match routes::check_own_time(time_ms, row.timestamp_ms) {
+                Ok(time_ms) => Ok(Some(time_ms)),
+                Err(why) => Err(TimeFault::Implausible(why)),
+            },
         }
     }
 
@@ -68,7 +103,8 @@ impl Shape {
 
     pub fn mqtt_topic<'a>(&'a self, row: &Row<'a>) -> Option<Cow<'a, str>> {
         if_evaluable(self.mqtt_topic.as_ref(), row)?.typed(row, |value| {
-            name(value).filter(|it| routes::is_output_topic(it.as_bytes()))
+            let topic = name(value).filter(|it| !it.is_empty());
+            topic.map(routes::as_output_topic)
         })
     }
 }

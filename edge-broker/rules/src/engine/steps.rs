@@ -2,13 +2,15 @@
 //! it has consumed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::mem::{replace, take};
 use std::ops::AddAssign;
 
-use edge_site::{Record, RecordView, record_bytes};
+use edge_site::{Record, record_bytes};
 use routes::RuleMessage;
 use serde::{Deserialize, Serialize};
 
 use super::KeyHash;
+use super::lists::Progress;
 use crate::expr::Faults;
 
 /// The size limit of a step. It must fit into a frame, which holds 1 MB or a single larger record.
@@ -62,6 +64,27 @@ pub struct Counts {
     /// Messages that the rule did not publish, because they came from a spool after newer ones.
     #[serde(default)]
     pub superseded: u64,
+    /// Messages whose `timestamp` was NULL or no time, so that their arrival was used.
+    #[serde(default)]
+    pub time_unreadable: u64,
+    /// Messages whose `timestamp` was before the year 2000.
+    #[serde(default)]
+    pub time_too_early: u64,
+    /// Messages whose `timestamp` was more than an hour after their arrival.
+    #[serde(default)]
+    pub time_ahead: u64,
+    /// Sparkplug metrics whose name or type no birth has given.
+    #[serde(default)]
+    pub metrics_unknown: u64,
+    /// Sparkplug metrics that were no scalars, such as data sets and templates.
+    #[serde(default)]
+    pub metrics_skipped: u64,
+    /// Historical Sparkplug metrics, which a rule that publishes a state has left out.
+    #[serde(default)]
+    pub metrics_historical: u64,
+    /// Messages on the topics in `where` that the rule did not read, because a rule published them.
+    #[serde(skip)]
+    pub(crate) published_by_rules: u64,
     /// The fields that were missing or mistyped.
     #[serde(skip)]
     pub(crate) faults: Faults,
@@ -87,6 +110,13 @@ impl AddAssign for Counts {
         self.expired += more.expired;
         self.excluded += more.excluded;
         self.superseded += more.superseded;
+        self.time_unreadable += more.time_unreadable;
+        self.time_too_early += more.time_too_early;
+        self.time_ahead += more.time_ahead;
+        self.metrics_unknown += more.metrics_unknown;
+        self.metrics_skipped += more.metrics_skipped;
+        self.metrics_historical += more.metrics_historical;
+        self.published_by_rules += more.published_by_rules;
         self.faults |= more.faults;
         self.closed_by_late += more.closed_by_late;
     }
@@ -105,6 +135,10 @@ pub struct Step {
     pub timers: BTreeMap<KeyHash, Option<Vec<u8>>>,
     /// The changed states, by key. `None` removes the state of a forgotten key.
     pub states: BTreeMap<KeyHash, Option<Vec<u8>>>,
+    /// The changed Sparkplug births, by node or device.
+    pub births: BTreeMap<KeyHash, Option<Vec<u8>>>,
+    /// For each partition in which the step ends within a list, how far it has come.
+    pub lists: BTreeMap<u32, Progress>,
     /// The partition and first offset of each saved window. `None` means that a saved window has
     /// closed.
     pub windows: Vec<(u32, Option<i64>)>,
@@ -121,10 +155,21 @@ impl Step {
         }
     }
 
-    pub(super) fn reading(partition: u32, record: &RecordView<'_>) -> Step {
-        let mut step = Step::skipping(partition, record.offset + 1);
-        (step.counts.read, step.counts.read_bytes) = (1, record.parts().bytes() as u64);
-        step
+    /// Moves all that is to be stored into a step of its own, and leaves the message's counts.
+    pub(super) fn take_output(&mut self) -> Step {
+        let counts = Counts {
+            written: take(&mut self.counts.written),
+            written_bytes: take(&mut self.counts.written_bytes),
+            ..Counts::default()
+        };
+        let rest = Step {
+            counts: self.counts,
+            ..Step::default()
+        };
+        Step {
+            counts,
+            ..replace(self, rest)
+        }
     }
 
     pub(super) fn write(&mut self, partition: u32, record: Record) {
@@ -153,8 +198,30 @@ impl Step {
         self.states.insert(key, state);
     }
 
+    pub(super) fn remember_birth(&mut self, key: KeyHash, birth: Option<Vec<u8>>) {
+        self.bytes += ENTRY_BYTES + birth.as_ref().map_or(0, Vec::len);
+        self.births.insert(key, birth);
+    }
+
+    /// Whether the step has a record or a message for any reader.
+    pub fn has_output(&self) -> bool {
+        !self.records.is_empty() || !self.messages.is_empty()
+    }
+
     pub(super) fn append(&mut self, later: Step) {
+        for (partition, progress) in later.lists {
+            if self.lists.insert(partition, progress).is_none() {
+                self.bytes += ENTRY_BYTES;
+            }
+        }
         for (partition, next) in later.marks {
+            if self
+                .lists
+                .get(&partition)
+                .is_some_and(|it| it.offset < next)
+            {
+                self.lists.remove(&partition);
+            }
             match self.marks.last_mut() {
                 Some(last) if last.0 == partition => last.1 = next,
                 _ => {
@@ -167,6 +234,7 @@ impl Step {
         self.messages.extend(later.messages);
         self.timers.extend(later.timers);
         self.states.extend(later.states);
+        self.births.extend(later.births);
         self.windows.extend(later.windows);
         self.counts += later.counts;
         self.bytes += later.bytes;
@@ -190,8 +258,8 @@ impl Steps {
         self.0.is_empty()
     }
 
-    pub fn has_messages(&self) -> bool {
-        self.0.iter().any(|it| !it.messages.is_empty())
+    pub fn has_output(&self) -> bool {
+        self.0.iter().any(Step::has_output)
     }
 
     pub fn is_full(&self) -> bool {

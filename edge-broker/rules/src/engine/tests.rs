@@ -39,7 +39,7 @@ fn feed(engine: &mut Engine, offset: usize, (timestamp_ms, key, payload): &Messa
     });
     let batch = builder.build(offset as i64, 0);
     for (_, record) in Unpacked::new(&batch, 0).records() {
-        engine.handle_record(Now::default(), 0, &View::of_own(record.unwrap()));
+        engine.handle_record(Input::default(), &View::of_own(record.unwrap()));
     }
 }
 
@@ -266,4 +266,14 @@ fn with_crashes(
         stored.extend(engine.poll_step(true));
         return stored.iter().flat_map(shown).collect();
     }
+}
+
+#[test]
+fn a_reading_from_before_the_last_one_passes_a_deadband_and_leaves_it_alone() {
+    let config = RuleConfig {
+        timestamp: "1800000000000 + payload[0]".into(),
+        ..deadband(&["payload[1] = 1"])
+    };
+    let lines = ["+0 a [5,10]", "+0 a [1,20]", "0 a [6,10]", "+0 a [7,20]"];
+    assert_writes(&config, &lines);
 }

@@ -170,7 +170,7 @@ impl Timers {
         let (mut step, now_ms) = (Step::default(), outlet.clock.wall_ms);
         let published = self.all.get(&key).and_then(|timer| {
             let (content, snapshot) = timer.decode()?;
-            let message = outlet.message(content, 0, &step)?;
+            let message = outlet.message(content, (0, None), &step)?;
             if let Some(deadband) = deadband {
                 deadband.read_snapshot(snapshot);
                 if deadband.compare(key, now_ms) != Comparison::Different {

@@ -4,6 +4,7 @@
 //! so it is spent only on a message that is likely to give an output, and each rule has a limited
 //! number. A wrong guess costs a write or a second, and never changes a result.
 
+use edge_site::Now;
 use routes::RuleInput;
 
 use super::deadband::{Comparison, Deadband};
@@ -37,6 +38,8 @@ struct Trigger {
     from: String,
     shape: Shape,
     reads_payload: bool,
+    /// Whether the outcome depends on more than the message: on births, or on `latest`.
+    needs_context: bool,
     /// The rule's deadband, with the values that have passed this gateway's door.
     deadband: Option<Deadband>,
     has_silence: bool,
@@ -59,7 +62,13 @@ impl Triggers {
                 Some(Deadband::new(bands, "", publishing.delay_ms, KEYS_MAX))
             }
         };
+        let needs_context = rule.shape.decodes_sparkplug || !rule.fields.latest.is_empty();
+        // Such a rule watches steady readings, of which nothing here could tell the changes.
+        if needs_context && deadband.is_some() {
+            return;
+        }
         self.all.push(Trigger {
+            needs_context,
             from: from.to_owned(),
             shape: rule.shape,
             reads_payload: publishing.reads_payload,
@@ -75,11 +84,11 @@ impl Triggers {
     }
 
     /// Returns whether a message gets a commit, and charges it to one of the rules that want it.
-    pub fn handle_input(&mut self, mono_ms: u64, input: &RuleInput<'_>) -> bool {
-        self.refill(mono_ms);
+    pub fn handle_input(&mut self, now: Now, input: &RuleInput<'_>) -> bool {
+        self.refill(now.mono_ms);
         let mut is_granted = false;
         for trigger in &mut self.all {
-            if trigger.expects_output(mono_ms, input) && !is_granted && trigger.commits_left > 0 {
+            if trigger.expects_output(now, input) && !is_granted && trigger.commits_left > 0 {
                 trigger.commits_left -= 1;
                 is_granted = true;
             }
@@ -105,15 +114,20 @@ impl Triggers {
 }
 
 impl Trigger {
-    fn expects_output(&mut self, mono_ms: u64, input: &RuleInput<'_>) -> bool {
+    fn expects_output(&mut self, now: Now, input: &RuleInput<'_>) -> bool {
         let row = Row {
             topic: Some(input.mqtt_topic),
             key: Some(input.key),
             client: Some(input.client),
+            timestamp_ms: now.wall_ms,
             ..Row::default()
         };
-        if input.topic != self.from || self.shape.excludes_unread(&row) {
+        let has_topic = (self.shape.topics.as_ref()).is_none_or(|it| it.contains(input.mqtt_topic));
+        if !has_topic || input.topic != self.from || self.shape.excludes_unread(&row) {
             return false;
+        }
+        if self.shape.decodes_sparkplug {
+            return true;
         }
         let mut payload = None;
         if self.reads_payload {
@@ -129,21 +143,22 @@ impl Trigger {
             payload: payload.as_ref(),
             ..row
         };
-        if self.shape.excludes(&row) {
-            return false;
+        if self.needs_context {
+            return !self.shape.excludes_unread(&row);
         }
-        self.is_change(mono_ms, &row)
+        !self.shape.excludes(&row) && self.is_change(now.mono_ms, &row)
     }
 
     fn is_change(&mut self, mono_ms: u64, row: &Row<'_>) -> bool {
         let Some(deadband) = &mut self.deadband else {
             return true;
         };
-        if !deadband.read(row) {
+        let key = self.shape.key(row);
+        let row = keyed(row, key.as_deref());
+        if !deadband.read(&row) {
             return false;
         }
-        let key = self.shape.key(row);
-        let key = deadband.hash(&keyed(row, key.as_deref()));
+        let key = deadband.hash(&row);
         let now_ms = mono_ms as i64;
         let is_new_key = deadband.written_ms(key).is_none();
         let is_change = deadband.compare(key, now_ms) != Comparison::Same;

@@ -5,7 +5,9 @@
 use std::cell::Cell;
 use std::ops::BitOrAssign;
 
-use super::{Column, Expr, Path, Row, Value};
+use jiff::tz::TimeZone;
+
+use super::{Affixes, Column, Expr, Path, Row, Value};
 
 /// The bit shared by all values that are not fields, and by a rule's fields after the 63rd.
 const UNNAMED: u64 = 1 << 63;
@@ -30,18 +32,24 @@ pub struct Fields {
     paths: Vec<Path>,
     /// Whether any expression names `silent`.
     pub has_silent: bool,
+    /// Whether any expression needs the time of day.
+    pub has_local_time: bool,
+    /// The topics that each call of `latest` can ask for.
+    pub latest: Vec<Affixes>,
     site: String,
+    zone: Option<TimeZone>,
 }
 
 impl Fields {
-    pub fn at_site(site: &str) -> Fields {
+    pub fn at_site(site: &str, zone: &TimeZone) -> Fields {
         Fields {
             site: site.to_owned(),
+            zone: Some(zone.clone()),
             ..Fields::default()
         }
     }
 
-    /// Gives each field of an expression its bit, and `site` its value.
+    /// Gives each field of an expression its bit, and `site` and the zone their values.
     pub fn add(&mut self, expr: &mut Expr) {
         match expr {
             Expr::Field(path, bit) => {
@@ -52,6 +60,14 @@ impl Fields {
                 }
             }
             Expr::Call(_, arguments) => arguments.iter_mut().for_each(|it| self.add(it)),
+            Expr::Latest(arguments, _) => {
+                arguments.iter_mut().for_each(|it| self.add(it));
+                self.latest.push(Affixes::of(&arguments[0]));
+            }
+            Expr::Zone(zone) => {
+                self.has_local_time = true;
+                *zone = self.zone.clone().unwrap_or(TimeZone::UTC);
+            }
             Expr::Column(Column::Silent) => self.has_silent = true,
             Expr::Column(Column::Site) => {
                 *expr = Expr::Literal(Value::Text(self.site.clone().into()));

@@ -59,11 +59,7 @@ impl Path {
     }
 
     pub fn find<'a>(&self, row: &Row<'a>) -> Option<&'a Json> {
-        let step = |json: &'a Json, part: &Part| match part {
-            Part::Name(name) => json.get(name),
-            Part::Index(index) => json.get(index),
-        };
-        self.parts.iter().try_fold(self.root(row)?, step)
+        find(self.root(row)?, &self.parts)
     }
 
     /// Sets the field in a made-up payload, creating the objects and arrays around it. A field
@@ -106,6 +102,13 @@ impl Path {
         }
         text
     }
+}
+
+pub(super) fn find<'a>(json: &'a Json, parts: &[Part]) -> Option<&'a Json> {
+    parts.iter().try_fold(json, |json, part| match part {
+        Part::Name(name) => json.get(name),
+        Part::Index(index) => json.get(index),
+    })
 }
 
 fn root_name(starts_at_item: bool) -> &'static str {

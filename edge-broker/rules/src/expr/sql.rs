@@ -6,17 +6,21 @@ mod tokens;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
+use jiff::tz::TimeZone;
+
 use self::tokenizer::{Kind, Token};
 use self::tokens::Tokens;
 use super::path::Part;
-use super::{Aggregate, Column, Expr, Fragment, Function, Mistake, Path, Select, Value};
+use super::{Affixes, Aggregate, Column, Expr, Fields, Fragment, Function};
+use super::{Mistake, Path, Select, Value};
 
 /// This limit and `OPERATORS_IN_A_ROW_MAX` together bound the stack that an expression needs.
 const DEPTH_MAX: usize = 24;
 const OPERATORS_IN_A_ROW_MAX: usize = 100;
 
-const FUNCTIONS: &str = "abs, round, coalesce, lower, upper, length, split_part, topic_level, \
-                         bit, count, sum, avg, min, max, first, last";
+const FUNCTIONS: &str = "abs, round, coalesce, lower, upper, length, replace, split_part, \
+                         topic_level, bit, hour, weekday, latest, count, sum, avg, min, max, \
+                         first, last, increase";
 
 /// These words begin a clause in SQL, so they name a field only after `AS` or in quotes.
 const RESERVED: &str = "analyze cluster distribute end except exclude explain fetch from group \
@@ -210,6 +214,9 @@ impl<'a> Parser<'a> {
                 Some(alias.ok_or_else(|| self.tokens.expected("a name"))?)
             }
             Expr::Column(_) => first_word,
+            Expr::Latest(_, parts) if let Some(Part::Name(name)) = parts.last() => {
+                Some(name.clone())
+            }
             Expr::Field(path, _) => match path.parts.last() {
                 Some(Part::Name(name)) => Some(name.clone()),
                 Some(Part::Index(_)) => None,
@@ -484,12 +491,34 @@ impl<'a> Parser<'a> {
                 Function::SplitPart
             }
             ("bit", [_, _]) => Function::Bit,
+            ("replace", [_, _, _]) => Function::Replace,
+            ("hour", [_]) => return Ok(in_local_time(Function::Hour, arguments)),
+            ("weekday", [_]) => return Ok(in_local_time(Function::Weekday, arguments)),
+            ("latest", [_] | [_, _]) => return self.latest(start, arguments),
             _ => {
                 let what = format!("there is no {name} with {} arguments", arguments.len());
                 return self.error_at(start, &format!("{what}; the functions are {FUNCTIONS}"));
             }
         };
         Ok(Expr::Call(function, arguments))
+    }
+
+    /// Checks the arguments of `latest`, and parses the path that follows them.
+    fn latest(&mut self, start: usize, arguments: Vec<Expr>) -> Result<Expr, Mistake> {
+        let sql = self.tokens.text_since(start);
+        if self.in_window {
+            let remedy = format!("write last({sql}) or the like");
+            return self.error_at(start, &format!("a window has many messages: {remedy}"));
+        }
+        let mut topic = arguments[0].clone();
+        Fields::at_site("site", &TimeZone::UTC).add(&mut topic);
+        if !Affixes::of(&topic).is_anchored() {
+            let needed =
+                "needs a topic that begins with a fixed level, without +, # or a leading $";
+            let example = "latest('zone/' || topic_level(2) || '/setpoint')";
+            return self.error_at(start, &format!("{sql} {needed}, as in {example}"));
+        }
+        Ok(Expr::Latest(arguments, self.parts()?))
     }
 
     fn aggregate(&mut self, start: usize, kind: Aggregate, input: Expr) -> Result<Expr, Mistake> {
@@ -520,8 +549,14 @@ fn aggregate_named(name: &str) -> Option<Aggregate> {
         "max" => Aggregate::Max,
         "first" => Aggregate::First,
         "last" => Aggregate::Last,
+        "increase" => Aggregate::Increase,
         _ => return None,
     })
+}
+
+fn in_local_time(function: Function, mut arguments: Vec<Expr>) -> Expr {
+    arguments.push(Expr::Zone(TimeZone::UTC));
+    Expr::Call(function, arguments)
 }
 
 fn not(expr: Expr) -> Expr {
@@ -529,10 +564,8 @@ fn not(expr: Expr) -> Expr {
 }
 
 fn height(expr: &Expr) -> usize {
-    match expr {
-        Expr::Call(_, arguments) => 1 + arguments.iter().map(height).max().unwrap_or(0),
-        _ => 0,
-    }
+    let heights = expr.arguments().iter().map(|it| 1 + height(it));
+    heights.max().unwrap_or(0)
 }
 
 fn round(number: f64, digits: f64) -> f64 {

@@ -298,3 +298,51 @@ fn drawn_text_survives_quotes_and_comments_and_never_panics() {
         assert_eq!(written, expected.to_string(), "EDGE_SEED={seed}: {field}");
     }
 }
+
+#[test]
+fn texts_are_replaced_and_times_are_read() {
+    for (text, expected) in [
+        ("replace('a.b.c', '.', '/')", r#""a/b/c""#),
+        ("replace('abc', '', '/')", r#""abc""#),
+        ("replace(1, '1', '2')", "null"),
+        ("hour(1795252323120)", "9"),
+        ("hour('2026-11-21T00:30:00+01:00')", "23"),
+        ("weekday('2026-11-22T12:00:00Z')", "7"),
+        ("weekday('Sunday')", "null"),
+        ("hour(1e30)", "null"),
+    ] {
+        let value = condition(text).unwrap().value(&Row::default()).json();
+        assert_eq!(String::from_utf8(value).unwrap(), expected, "{text}");
+    }
+    let grown = (0..4).fold("'a'".to_owned(), |inner, _| {
+        format!("replace({inner}, 'a', '{}')", "a".repeat(100))
+    });
+    assert!(condition(&grown).unwrap().value(&Row::default()).is_null());
+}
+
+#[test]
+fn a_condition_is_never_true_outside_its_required_topics() {
+    let topics = ["a", "a/b", "ab", "b", "c_d"];
+    for (text, expected) in [
+        ("topic = 'a' AND payload > 1", "a"),
+        ("topic LIKE 'a%' AND topic = 'ab'", "ab"),
+        (
+            "topic LIKE 'a_b' OR topic IN ('b', 'c_d')",
+            "a a/b ab b c_d",
+        ),
+        ("topic LIKE 'a/%'", "a/b"),
+        ("topic = 'a' OR payload > 1", "any"),
+        ("topic IN ('a', key)", "any"),
+        ("NOT topic = 'a'", "any"),
+        ("topic <> 'a'", "any"),
+        ("topic >= 'a'", "any"),
+    ] {
+        let found = condition(text).unwrap().required_topics().map(|required| {
+            let among = topics
+                .into_iter()
+                .filter(|it| required.contains(it.as_bytes()));
+            Vec::from_iter(among).join(" ")
+        });
+        assert_eq!(found.as_deref().unwrap_or("any"), expected, "{text}");
+    }
+}

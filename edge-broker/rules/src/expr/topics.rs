@@ -9,7 +9,62 @@ pub struct TopicPattern<'e> {
     pub is_like: bool,
 }
 
+impl TopicPattern<'_> {
+    fn fixed_part(&self) -> (Box<[u8]>, Match) {
+        match self.text.split_once(['%', '_']).filter(|_| self.is_like) {
+            Some((prefix, _)) => (prefix.as_bytes().into(), Match::Prefix),
+            None => (self.text.as_bytes().into(), Match::Whole),
+        }
+    }
+}
+
+/// The only MQTT topics for which a condition can be true. Testing them needs no evaluation.
+#[derive(Debug, Clone)]
+pub struct Topics(Vec<(Box<[u8]>, Match)>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Match {
+    Whole,
+    Prefix,
+}
+
+impl Topics {
+    pub fn with_prefix(prefix: &str) -> Topics {
+        Topics(vec![(prefix.as_bytes().into(), Match::Prefix)])
+    }
+
+    #[inline]
+    pub fn contains(&self, topic: &[u8]) -> bool {
+        self.0.iter().any(|(text, how)| match how {
+            Match::Whole => topic == &text[..],
+            Match::Prefix => topic.starts_with(text),
+        })
+    }
+
+    /// Whether there is exactly one topic.
+    pub fn is_single(&self) -> bool {
+        matches!(self.0[..], [(_, Match::Whole)])
+    }
+}
+
 impl Expr {
+    /// The topics that a condition requires, or `None` if it can be true for others, too.
+    pub fn required_topics(&self) -> Option<Topics> {
+        let Expr::Call(function, parts) = self else {
+            return None;
+        };
+        let mut of_parts = parts.iter().map(Expr::required_topics);
+        match function {
+            Function::And => of_parts.flatten().min_by_key(|it| !it.is_single()),
+            Function::Or => Some(Topics([of_parts.next()??.0, of_parts.next()??.0].concat())),
+            _ => {
+                let patterns = self.topic_patterns();
+                let are_all = !patterns.is_empty() && patterns.len() == parts.len() - 1;
+                are_all.then(|| Topics(patterns.iter().map(TopicPattern::fixed_part).collect()))
+            }
+        }
+    }
+
     /// The value of a condition if the row's topic and `silent` decide it, and otherwise `None`.
     pub fn truth_by_topic(&self, row: &Row<'_>) -> Option<bool> {
         match self {
@@ -32,8 +87,8 @@ impl Expr {
     fn needs_message(&self) -> bool {
         match self {
             Expr::Column(column) => !matches!(column, Column::Topic | Column::Silent),
-            Expr::Field(..) | Expr::Aggregate(_) => true,
-            Expr::Literal(_) | Expr::Call(..) => false,
+            Expr::Field(..) | Expr::Aggregate(_) | Expr::Latest(..) => true,
+            Expr::Literal(_) | Expr::Zone(_) | Expr::Call(..) => false,
         }
     }
 

@@ -14,7 +14,7 @@ const DOORS_AHEAD_MS: u64 = 1000;
 
 /// The gateway's start time, and the end offsets of each rule's input partitions at that time.
 pub struct Start {
-    at: Instant,
+    pub at: Instant,
     ends: Vec<(TopicId, Vec<i64>)>,
 }
 

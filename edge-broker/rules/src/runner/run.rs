@@ -20,7 +20,7 @@ use super::dates::{self, Dates};
 use super::writer::Writer;
 use super::{Interruption, Shared, age};
 use crate::engine::Engine;
-use crate::input::Input;
+use crate::input::{Needs, Source};
 use crate::{RuleConfig, cursor_name};
 
 /// How often open windows and timers are checked.
@@ -30,6 +30,8 @@ const TICK: Duration = Duration::from_millis(500);
 const LINGER: Duration = Duration::from_millis(100);
 /// While the rule works through a backlog, a step is stored after this time even if it is not full.
 const STEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// A step that only brings stored windows up to date waits this long, which spares the card.
+const WINDOW_STEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The time allowed between a message being timestamped and appearing in the log.
 const INGEST_DELAY_MS: i64 = 1000;
 
@@ -40,8 +42,7 @@ pub struct Run<'a> {
     from: Arc<Topic>,
     writer: Writer<'a>,
     dates: Dates,
-    /// For each partition, the next offset to read.
-    next: Vec<i64>,
+    source: Source,
     /// The partitions that may have more to read.
     unread: BTreeSet<u32>,
     started: Instant,
@@ -72,6 +73,7 @@ impl<'a> Run<'a> {
         let from = await_input(shared, site, &mut watch).await;
         let (mut run, mut engine) = Run::open(shared, site, &shared.config, from).await?;
         run.drop_outdated_state(&mut engine).await?;
+        run.load_births(&mut engine).await?;
         run.writer.adopt(&shared.config).await?;
         loop {
             engine = run.work(engine, &mut watch).await?;
@@ -85,9 +87,13 @@ impl<'a> Run<'a> {
         config: &RuleConfig,
         from: Arc<Topic>,
     ) -> Result<(Run<'a>, Box<Engine>), Interruption> {
-        let rule = config.compile_at((shared.routes)().site_name())?;
+        let rule = config.compile_at((shared.routes)().site_name(), &shared.zone)?;
+        let needs = Needs::of(&rule);
         let mut engine = Box::new(Engine::with_publisher(rule, &shared.publisher));
-        if engine.windows().is_some_and(|it| it.shows_dates()) {
+        if engine
+            .windows()
+            .is_some_and(|it| it.settings().shows_dates())
+        {
             dates::await_clock(shared, site, &from, unsaved_bytes_max(site, &from)).await;
         }
         let dates = Dates::of(site, &from);
@@ -98,9 +104,11 @@ impl<'a> Run<'a> {
                 |at, offset, ms| dates::corrected_ms(site, from.partition(at), offset, ms);
             windows.resume(&writer.marks, &corrected);
         }
+        shared.pieces.clear();
+        let start = (from.clone(), writer.marks.clone());
         let run = Run {
             unread: (0..from.partitions).collect(),
-            next: writer.marks.clone(),
+            source: Source::open(&shared.history, start, shared.pieces.clone(), needs).await?,
             cursor: site.cursor(&cursor_name(&config.name)),
             shared,
             site,
@@ -144,9 +152,9 @@ impl<'a> Run<'a> {
         if keeps_input && !engine.has_open_window() {
             return Ok(());
         }
-        for (partition, end) in (0..).zip(ends) {
-            while run.next[partition as usize] < end && !run.is_at_end(partition) {
-                engine = run.read(engine, partition).await?;
+        for group in run.source.groups(0..partitions) {
+            while run.source.is_before(&group, &ends) {
+                engine = run.read(engine, &group).await?;
             }
         }
         run.set_clock(&mut engine);
@@ -175,6 +183,21 @@ impl<'a> Run<'a> {
         self.store_steps(engine, true).await
     }
 
+    /// Gives a rule that begins to decode a topic the births from before its first message.
+    async fn load_births(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
+        let (config, earlier) = (&self.shared.config, self.writer.earlier_config());
+        let has_them = earlier.decodes_sparkplug() && earlier.from == config.from;
+        if has_them || !config.decodes_sparkplug() {
+            return Ok(());
+        }
+        // A retired configuration has no name. It has read to the end, so its births still hold.
+        if !earlier.name.is_empty() {
+            engine.forget_births();
+        }
+        self.source.load_births(engine).await?;
+        self.store_steps(engine, true).await
+    }
+
     fn now(&self) -> Now {
         let mono_ms = self.started.elapsed().as_millis() as u64;
         Now {
@@ -198,21 +221,23 @@ impl<'a> Run<'a> {
         // Read the watermark of upstream rules first, so that `note_changes` sees all their output
         // up to it.
         let awaited_ms = self.shared.awaited_ms();
-        let began = self.now();
+        let (began, committed) = (self.now(), self.site.committed_index());
+        self.shared.pieces.forget_old();
         self.note_changes(watch)?;
         let mut watermark_ms = awaited_ms;
         if !self.unread.is_empty() {
             watermark_ms = awaited_ms.min(wall_ms() - INGEST_DELAY_MS);
         }
-        for partition in std::mem::take(&mut self.unread) {
-            engine = self.read(engine, partition).await?;
+        for group in self.source.groups(std::mem::take(&mut self.unread)) {
+            engine = self.read(engine, &group).await?;
         }
+        self.source.follow_log(committed).await?;
         self.set_clock(&mut engine);
         if self.unread.is_empty() {
             engine.handle_timers(began.mono_ms);
         }
         if let Some(windows) = engine.windows() {
-            windows.awaited_ms = awaited_ms;
+            windows.settings().awaited_ms = awaited_ms;
             self.maintain_windows(&mut engine).await?;
         }
         let is_flush = self.is_step_due(&engine);
@@ -231,7 +256,10 @@ impl<'a> Run<'a> {
         if !self.unread.is_empty() {
             return elapsed >= STEP_INTERVAL_MAX;
         }
-        if self.writer.to.is_some() || engine.has_messages() {
+        if engine.only_updates_windows() {
+            return elapsed >= WINDOW_STEP_INTERVAL;
+        }
+        if self.writer.to.is_some() || engine.has_output() {
             return true;
         }
         !self.writer.has_step_in_flight() && elapsed >= LINGER
@@ -244,11 +272,11 @@ impl<'a> Run<'a> {
         let is_corrected = |(at, _)| self.dates.are_corrected(self.site, self.from.partition(at));
         let is_corrected = engine
             .windows()
-            .is_some_and(|it| it.starts().any(is_corrected));
+            .is_some_and(|it| it.starts().into_iter().any(is_corrected));
         if is_corrected || self.dates.have_jumped(self.site, &self.from).await {
             return Err(Interruption::Outdated);
         }
-        engine.handle_time(now, |partition| self.is_at_end(partition));
+        engine.handle_time(now, |partition| self.source.is_at_end(partition));
         let unsaved_bytes = engine.windows().map_or(0, |it| it.unsaved_bytes());
         if unsaved_bytes > 0 {
             let bytes = unsaved_bytes.max(self.site.committed_bytes().saturating_sub(self.saved.1));
@@ -278,37 +306,31 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn is_at_end(&self, partition: u32) -> bool {
-        let marks = self.site.marks(self.from.partition(partition));
-        let both = marks.zip(self.next.get(partition as usize));
-        both.is_none_or(|(marks, next)| *next >= marks.stable_end)
-    }
-
-    /// Reads once from a partition, and stores the steps that are full.
+    /// Reads once from a group of partitions, and stores the steps that are full.
     async fn read(
         &mut self,
         mut engine: Box<Engine>,
-        partition: u32,
+        partitions: &[u32],
     ) -> Result<Box<Engine>, Interruption> {
-        if self.is_at_end(partition) {
+        let began = Instant::now();
+        let Some(read) = self.source.read((self.shared.routes)(), partitions).await? else {
             return Ok(engine);
-        }
-        self.last_read_at = Instant::now();
-        let (tp, index) = (self.from.partition(partition), partition as usize);
-        let input = Input::read(self.site, (self.shared.routes)(), tp, self.next[index]).await?;
+        };
+        self.last_read_at = began;
+        let is_corrected = |at: &u32| {
+            self.dates
+                .are_corrected(self.site, self.from.partition(*at))
+        };
         if engine.windows().is_some()
-            && (self.dates.are_corrected(self.site, tp)
+            && (partitions.iter().any(is_corrected)
                 || self.dates.have_jumped(self.site, &self.from).await)
         {
             return Err(Interruption::Outdated);
         }
         self.set_clock(&mut engine);
-        let (mut engine, fed) = input.feed(self.now(), engine).await;
-        self.next[index] = fed.next;
-        if !self.is_at_end(partition) {
-            self.unread.insert(partition);
-        }
-        (self.cursor).count_dropped(LossCause::Undecodable, Some(tp.topic), fed.undecodable);
+        let (mut engine, undecodable) = self.source.feed(read, self.now(), engine).await;
+        (self.unread).extend(partitions.iter().filter(|it| !self.source.is_at_end(**it)));
+        (self.cursor).count_dropped(LossCause::Undecodable, Some(self.from.id), undecodable);
         self.store_steps(&mut engine, false).await?;
         Ok(engine)
     }
@@ -319,18 +341,20 @@ impl<'a> Run<'a> {
             return Ok(());
         }
         if self.writer.to.is_none() {
-            let read_at = self.last_read_at + *lock(&self.shared.read_interval);
+            let read_at = self.next_turn(self.last_read_at, *lock(&self.shared.read_interval));
             let resume_at = self.resume_at.max(read_at);
             let committed = self.writer.committed();
             committed.or(expired(Timer::at(resume_at))).await?;
             Timer::at(resume_at).await;
         } else if !self.is_urgent() {
-            Timer::at(self.last_step_at + LINGER).await;
+            Timer::at(self.next_turn(self.last_step_at.max(self.last_read_at), LINGER)).await;
         }
         let has_watermark = *lock(&self.shared.watermark_ms) < i64::MAX;
-        let timer = if engine.has_steps() && !self.writer.has_step_in_flight() {
+        let is_due_soon = !self.writer.has_step_in_flight() && !engine.only_updates_windows();
+        let needs_ticks = engine.needs_ticks() || engine.has_steps() || self.source.follows_log();
+        let timer = if engine.has_steps() && is_due_soon {
             Timer::at(self.last_step_at + LINGER)
-        } else if engine.needs_ticks() || has_watermark {
+        } else if needs_ticks || has_watermark {
             Timer::after(TICK)
         } else {
             Timer::never()
@@ -340,6 +364,13 @@ impl<'a> Run<'a> {
             Ok(())
         };
         self.writer.committed().or(changed).or(expired(timer)).await
+    }
+
+    /// The first multiple of an interval after a moment. All rules count from the same start, so
+    /// that in a flood they read the same pieces at the same time.
+    fn next_turn(&self, after: Instant, interval: Duration) -> Instant {
+        let elapsed = after.duration_since(self.shared.gateway_start.at);
+        after + interval - Duration::from_nanos_u128(elapsed.as_nanos() % interval.as_nanos())
     }
 
     fn is_urgent(&self) -> bool {

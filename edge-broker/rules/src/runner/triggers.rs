@@ -6,12 +6,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use door::lock;
-use edge_site::Site;
+use door::{lock, wall_ms};
+use edge_site::{Now, Site};
 use routes::{RuleInput, RuleTriggers};
 
-use crate::RuleConfig;
 use crate::engine::Triggers;
+use crate::{RuleConfig, Zone};
 
 pub struct SharedTriggers {
     site: Site,
@@ -31,11 +31,11 @@ impl SharedTriggers {
         }
     }
 
-    pub fn set(&self, configs: &[RuleConfig], site_name: &str) {
+    pub fn set(&self, configs: &[RuleConfig], site_name: &str, zone: &Zone) {
         let mut triggers = Triggers::default();
         for config in configs {
             // A rule with a mistake does not run, and raises its own alarm.
-            if let Ok(rule) = config.compile_at(site_name) {
+            if let Ok(rule) = config.compile_at(site_name, zone) {
                 triggers.add(&config.from, rule);
             }
         }
@@ -49,7 +49,10 @@ impl RuleTriggers for SharedTriggers {
         if !self.has_any.load(Ordering::Relaxed) || self.site.is_wear_budget_spent() {
             return false;
         }
-        let mono_ms = self.started.elapsed().as_millis() as u64;
-        lock(&self.triggers).handle_input(mono_ms, input)
+        let now = Now {
+            mono_ms: self.started.elapsed().as_millis() as u64,
+            wall_ms: wall_ms(),
+        };
+        lock(&self.triggers).handle_input(now, input)
     }
 }

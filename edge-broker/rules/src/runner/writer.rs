@@ -7,15 +7,16 @@ use std::sync::Arc;
 
 use door::{lock, wall_ms};
 use edge_site::{
-    AckLevel, AppendRequest, Change, CursorMove, LossCause, RecordView, Refused, RulePlace, Site,
-    Topic, TopicError, TopicId, TopicPartition,
+    AckLevel, AppendRequest, Change, CursorMove, LossCause, Refused, RulePlace, Site, Topic,
+    TopicError, TopicId, TopicPartition,
 };
 use kafka_wire::Bytes;
 use routes::RuleMessage;
 use smol::{Timer, future};
 
 use super::retained::{fit_topic, largest_bytes};
-use super::{Interruption, RETRY, Shared, stored};
+use super::stored::{self, Tables};
+use super::{Interruption, RETRY, Shared};
 use crate::engine::{Counts, Engine, Step};
 use crate::{RuleConfig, cursor_name};
 
@@ -28,8 +29,8 @@ pub struct Writer<'a> {
     pub from: Arc<Topic>,
     /// The output topic, or `None` for a rule that publishes MQTT messages.
     pub to: Option<Arc<Topic>>,
-    /// The partition for the rule's states, and the name under which they are stored.
-    states: Option<(TopicPartition, String)>,
+    /// The partition for the rule's states, and the names under which they are stored.
+    states: Option<(TopicPartition, Tables)>,
     /// The cursor's offset in each input partition.
     pub marks: Vec<i64>,
     /// Whether the cursor had advanced in any partition before this run.
@@ -92,20 +93,11 @@ impl<'a> Writer<'a> {
     /// Loads the stored state into an engine. If another step was committed since
     /// [`open`](Writer::open), it has moved the cursor, so this writer's next step is refused.
     pub async fn load(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
-        if engine.has_state() || engine.timers().is_some() {
+        if engine.has_state() {
             let tp = stored::topic(self.site).await?.partition(0);
-            let mut name = self.shared.config.name.clone();
-            if engine.windows().is_some() {
-                name = format!("{name}/{:x}", self.checkpoint.id);
-            }
-            let mut visit = |key, it: &RecordView<'_>| engine.handle_stored(key, it.value);
-            stored::load(self.site, tp, &name, &mut visit).await?;
-            if let Some(timers) = engine.timers() {
-                let mut visit =
-                    |key, it: &RecordView<'_>| timers.restore(key, it.value, it.timestamp_ms);
-                stored::load(self.site, tp, &stored::timers_of(&name), &mut visit).await?;
-            }
-            self.states = Some((tp, name));
+            let tables = Tables::new(&self.shared.config.name, self.checkpoint.id, engine);
+            tables.load(self.site, tp, engine).await?;
+            self.states = Some((tp, tables));
         }
         Ok(())
     }
@@ -190,12 +182,11 @@ impl<'a> Writer<'a> {
             *to = fit_topic(self.site, to.clone(), largest_bytes(outputs)).await?;
             self.shared.copies.keep(self.site, to, &step.records).await;
         }
-        let messages = std::mem::take(&mut step.messages);
-        if step.marks.is_empty() && !messages.is_empty() {
-            // A full log accepts a timer's output only if the step refers to the rule's input
-            // topic.
+        if step.marks.is_empty() && step.has_output() {
+            // A full log accepts an output only if its step refers to the rule's input topic.
             step.marks.push((0, self.marks[0]));
         }
+        let messages = std::mem::take(&mut step.messages);
         let counts = step.counts;
         let moved = self.advance(&step);
         let mut request = self.request(step);
@@ -268,18 +259,15 @@ impl<'a> Writer<'a> {
         moved
     }
 
-    fn request(&self, step: Step) -> AppendRequest {
+    fn request(&self, mut step: Step) -> AppendRequest {
         let mut records = Vec::new();
         if let Some(to) = &self.to {
             let output = |(partition, record)| (to.partition(partition % to.partitions), record);
-            records.extend(step.records.into_iter().map(output));
+            records.extend(step.records.drain(..).map(output));
         }
-        if let Some((tp, name)) = &self.states {
-            let now_ms = wall_ms();
-            for (name, states) in [(name, step.states), (&stored::timers_of(name), step.timers)] {
-                let record = |(key, state)| (*tp, stored::record(name, key, state, now_ms));
-                records.extend(states.into_iter().map(record));
-            }
+        if let Some((tp, tables)) = &self.states {
+            let states = tables.records(&mut step, wall_ms());
+            records.extend(states.into_iter().map(|record| (*tp, record)));
         }
         AppendRequest::records(records, AckLevel::Disk)
     }

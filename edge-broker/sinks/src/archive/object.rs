@@ -3,10 +3,10 @@
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 
 use bytes::Bytes;
-use edge_site::RecordView;
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
+use routes::View;
 
 use super::name::{Day, FileName};
 use crate::line::{self, Coordinates, Line};
@@ -72,7 +72,8 @@ impl Builder {
 }
 
 impl Encoder for Builder {
-    fn push(&mut self, coordinates: Coordinates<'_>, record: &RecordView<'_>) -> Pushed {
+    fn push(&mut self, coordinates: Coordinates<'_>, view: &View<'_>) -> Pushed {
+        let record = &view.record;
         let (day, before) = (Day::of(coordinates.timestamp_ms), self.bytes());
         if let Some((first_day, bytes_max)) = self.latest_ms.map(Day::of).zip(self.bytes_max) {
             let names = coordinates.topic.len() + coordinates.mqtt_topic.map_or(0, <[u8]>::len);

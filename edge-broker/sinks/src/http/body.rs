@@ -4,13 +4,15 @@ use std::io::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use edge_site::{RecordView, TopicId, TopicPartition};
+use edge_site::{TopicId, TopicPartition};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use routes::View;
 use uplink::url::percent_encode;
 
 use super::config::{Format, HttpSettings};
 use super::influx::{self, Written};
+use super::omissions::Omissions;
 use crate::line::{self, Coordinates};
 use crate::source::{Encoder, Pushed};
 
@@ -48,7 +50,7 @@ pub(super) struct Builder {
     records: u64,
     latest_ms: i64,
     mqtt_topic: Option<String>,
-    shortened: u64,
+    omissions: Omissions,
     is_full: bool,
 }
 
@@ -93,7 +95,7 @@ impl Builder {
             records: 0,
             latest_ms: i64::MIN,
             mqtt_topic: None,
-            shortened: 0,
+            omissions: Omissions::default(),
             is_full: false,
         }
     }
@@ -111,10 +113,8 @@ impl Builder {
         self.out.len()
     }
 
-    /// The number of records from which fields were omitted because of the limits of an InfluxDB
-    /// line.
-    pub fn shortened(&self) -> u64 {
-        self.shortened
+    pub fn omissions(&self) -> &Omissions {
+        &self.omissions
     }
 
     pub fn finish(mut self) -> Body {
@@ -143,7 +143,8 @@ impl Builder {
         }
     }
 
-    fn write(&mut self, coordinates: Coordinates<'_>, record: &RecordView<'_>) -> Written {
+    fn write(&mut self, coordinates: Coordinates<'_>, view: &View<'_>) -> Written {
+        let record = &view.record;
         let out = &mut self.out;
         let site = Some(&*self.site);
         let write_line = |out: &mut Vec<u8>| {
@@ -160,10 +161,8 @@ impl Builder {
         match self.layout.format {
             Format::Influx => {
                 let payload = record.value.unwrap_or_default();
-                return self
-                    .layout
-                    .influx
-                    .write(out, &self.site, coordinates, payload);
+                let reading = (payload, view.own_time_ms(coordinates.timestamp_ms));
+                return (self.layout.influx).write(out, &self.site, coordinates, reading);
             }
             Format::Json => {
                 out.push(if self.records == 0 { b'[' } else { b',' });
@@ -193,13 +192,20 @@ impl Builder {
 }
 
 impl Encoder for Builder {
-    fn push(&mut self, coordinates: Coordinates<'_>, record: &RecordView<'_>) -> Pushed {
+    fn push(&mut self, coordinates: Coordinates<'_>, view: &View<'_>) -> Pushed {
         if self.is_full() {
             return Pushed::Full;
         }
         let before = self.out.len();
-        let written = self.write(coordinates, record);
+        let written = self.write(coordinates, view);
         if written == Written::Nothing {
+            // An empty message only clears a retained one.
+            if view.record.value.is_some_and(|payload| !payload.is_empty()) {
+                let topic = coordinates
+                    .mqtt_topic
+                    .unwrap_or(coordinates.topic.as_bytes());
+                self.omissions.add_without_fields(topic);
+            }
             return Pushed::WithoutFields;
         }
         // The comparison is `>=` to leave one byte for the closing bracket of a JSON array.
@@ -215,7 +221,8 @@ impl Encoder for Builder {
         }
         self.records += 1;
         self.latest_ms = self.latest_ms.max(coordinates.timestamp_ms);
-        self.shortened += u64::from(written == Written::Shortened);
+        self.omissions.has_fields = true;
+        self.omissions.shortened += u64::from(written == Written::Shortened);
         Pushed::Taken(self.out.len() - before)
     }
 }

@@ -8,6 +8,10 @@
 //! as floats, and strings go to a separate field ending in `_text`. InfluxDB also keeps only the
 //! last of two points with the same timestamp, so the record's offset fills the digits below the
 //! millisecond.
+//!
+//! A payload that is line protocol itself keeps the fields, tags and time of each line.
+
+mod parser;
 
 use std::fmt;
 use std::io::Write;
@@ -16,11 +20,16 @@ use host::cells::printable;
 use serde::Serialize;
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
+use self::parser::{FieldValue, Point};
 use crate::line::Coordinates;
 use crate::sort::sort;
 
 const FIELDS_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 256;
+/// The lines of one payload end at this size. Each of them repeats the MQTT topic.
+const LINES_BYTES_MAX: usize = 4 << 20;
+/// The tag for the measurement of a payload in line protocol.
+const MEASUREMENT_TAG: &str = "measurement";
 /// The tags that the uplink sets itself, and `time`, which InfluxDB reserves.
 const RESERVED: [&str; 4] = ["site", "topic", "partition", "time"];
 
@@ -82,31 +91,96 @@ pub(super) fn tags(texts: &[String]) -> Result<Vec<(String, usize)>, String> {
 }
 
 impl Layout {
-    /// Appends the line of a record.
+    /// Appends the lines of a record, which is given as its payload and the reading's own time.
     pub fn write(
         &self,
         out: &mut Vec<u8>,
         site: &str,
         coordinates: Coordinates<'_>,
-        payload: &[u8],
+        (payload, own_time_ms): (&[u8], Option<i64>),
     ) -> Written {
+        let Ok(text) = str::from_utf8(payload) else {
+            return Written::Nothing;
+        };
+        // C programs often send the terminating NUL of their string.
+        let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
+        let time_ms = own_time_ms.unwrap_or(coordinates.timestamp_ms);
+        let ns = i128::from(time_ms) * 1_000_000 + i128::from(coordinates.offset % 1_000_000);
         let before = out.len();
         self.write_series(out, site, coordinates);
-        let written = write_fields(out, &self.tags, payload);
+        let as_json = write_json(out, &self.tags, text)
+            .or_else(|| write_json(out, &self.tags, &quote_non_finite(text)?));
+        let written = match as_json {
+            Some(written) => written,
+            None if parser::is_line_protocol(text) => {
+                let series = out.split_off(before);
+                return self.write_points(out, &series, text, (coordinates.timestamp_ms, ns));
+            }
+            None => write_plain(out, &self.tags, text),
+        };
         if written == Written::Nothing {
             out.truncate(before);
-            return written;
+        } else {
+            end_line(out, ns);
         }
-        out.push(b' ');
-        let ns = i128::from(coordinates.timestamp_ms) * 1_000_000
-            + i128::from(coordinates.offset % 1_000_000);
-        match i64::try_from(ns) {
-            Ok(ns) => write_number(out, ns),
-            // Send an out-of-range timestamp anyway, and let the server report the error.
-            Err(_) => _ = write!(out, "{ns}"),
-        }
-        out.push(b'\n');
         written
+    }
+
+    /// Writes a payload in line protocol. A line without a plausible time gets `default_ns`.
+    fn write_points(
+        &self,
+        out: &mut Vec<u8>,
+        series: &[u8],
+        text: &str,
+        (arrival_ms, default_ns): (i64, i128),
+    ) -> Written {
+        let (before, mut is_whole) = (out.len(), true);
+        for point in parser::points(text).flatten() {
+            if out.len() - before > LINES_BYTES_MAX {
+                return Written::Shortened;
+            }
+            let start = out.len();
+            out.extend(series);
+            self.write_tags_of(out, &point);
+            let mut fields = Fields::new(out, &self.tags);
+            for (name, value) in &point.fields {
+                fields.name.clone_from(name);
+                match value {
+                    FieldValue::Number(number) => fields.add_number(number),
+                    FieldValue::Text(text) => fields.add_text(text),
+                }
+            }
+            let written = fields.written();
+            is_whole &= written == Written::Whole;
+            if written == Written::Nothing {
+                out.truncate(start);
+            } else {
+                end_line(
+                    out,
+                    point.time_ns(arrival_ms).map_or(default_ns, i128::from),
+                );
+            }
+        }
+        match (out.len() > before, is_whole) {
+            (false, _) => Written::Nothing,
+            (true, true) => Written::Whole,
+            (true, false) => Written::Shortened,
+        }
+    }
+
+    /// Writes the measurement and the tags of a line. None of them can pass for one of ours.
+    fn write_tags_of(&self, out: &mut Vec<u8>, point: &Point) {
+        let own = point.tags.iter().map(|(name, value)| {
+            let is_taken = name == MEASUREMENT_TAG || is_taken(name, &self.tags);
+            (&name[..], is_taken, value)
+        });
+        let is_ours = is_taken(MEASUREMENT_TAG, &self.tags);
+        for (name, is_taken, value) in own.chain([(MEASUREMENT_TAG, is_ours, &point.measurement)]) {
+            out.push(b',');
+            write_name(out, name, b", =");
+            out.extend(if is_taken { "_=" } else { "=" }.as_bytes());
+            write_name(out, value, b", =");
+        }
     }
 
     fn write_series(&self, out: &mut Vec<u8>, site: &str, coordinates: Coordinates<'_>) {
@@ -157,24 +231,32 @@ fn write_number(out: &mut Vec<u8>, number: impl Serialize) {
     let _ = serde_json::to_writer(out, &number);
 }
 
-/// Writes a payload's fields. A payload that is not JSON becomes a single number or string.
-fn write_fields(out: &mut Vec<u8>, tags: &Tags, payload: &[u8]) -> Written {
-    let Ok(text) = str::from_utf8(payload) else {
-        return Written::Nothing;
-    };
-    // C programs often send the terminating NUL of their string.
-    let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
-    let as_json =
-        write_json(out, tags, text).or_else(|| write_json(out, tags, &quote_non_finite(text)?));
-    as_json.unwrap_or_else(|| {
-        let mut fields = Fields::new(out, tags);
-        match text.trim().parse::<f64>() {
-            Ok(number) if number.is_finite() => fields.add_number(number),
-            _ if text.trim().is_empty() || printable(text.as_bytes()).is_none() => {}
-            _ => fields.add_text(text.trim()),
-        }
-        fields.written()
-    })
+fn end_line(out: &mut Vec<u8>, ns: i128) {
+    out.push(b' ');
+    match i64::try_from(ns) {
+        Ok(ns) => write_number(out, ns),
+        // Send an out-of-range timestamp anyway, and let the server report the error.
+        Err(_) => _ = write!(out, "{ns}"),
+    }
+    out.push(b'\n');
+}
+
+/// InfluxDB refuses some names, and a field hides a tag with the same name from queries.
+fn is_taken(name: &str, tags: &Tags) -> bool {
+    RESERVED.contains(&name)
+        || matches!(name, "_field" | "_measurement")
+        || tags.iter().any(|(tag, _)| tag == name)
+}
+
+/// Writes a payload as a single number or string.
+fn write_plain(out: &mut Vec<u8>, tags: &Tags, text: &str) -> Written {
+    let mut fields = Fields::new(out, tags);
+    match text.trim().parse::<f64>() {
+        Ok(number) if number.is_finite() => fields.add_number(number),
+        _ if text.trim().is_empty() || printable(text.as_bytes()).is_none() => {}
+        _ => fields.add_text(text.trim()),
+    }
+    fields.written()
 }
 
 /// Writes the fields of a JSON document. Writes nothing and returns `None` if the text is not JSON.
@@ -253,12 +335,7 @@ impl<'o> Fields<'o> {
         };
         write_name(self.out, name, b", =");
         self.out.extend(suffix.as_bytes());
-        // InfluxDB refuses some field names, and a field hides a tag with the same name from
-        // queries.
-        let is_taken = RESERVED.contains(&name)
-            || matches!(name, "_field" | "_measurement")
-            || self.tags.iter().any(|(tag, _)| tag == name);
-        if is_taken && suffix.is_empty() {
+        if suffix.is_empty() && is_taken(name, self.tags) {
             self.out.push(b'_');
         }
         self.out.push(b'=');

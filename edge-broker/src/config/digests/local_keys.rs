@@ -9,7 +9,7 @@ const COMPARED_SECTIONS: &str =
 
 /// The keys that `digests` compares by code of their own, and not from one of its lists.
 const COMPARED_BY_CODE: [(&str, &str); 4] = [
-    ("site", "referee"),
+    ("site", "referee time_zone"),
     ("mqtt", "withhold_copies"),
     ("central", "bootstrap"),
     (

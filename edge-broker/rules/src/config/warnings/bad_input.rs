@@ -36,7 +36,7 @@ pub(super) fn reaches_else(
 /// The tried input has no topic or other column, which would leave such a condition undecided, too.
 fn depends_on_columns(condition: &Expr) -> bool {
     let mut parts = condition.parts().into_iter();
-    parts.any(|it| matches!(it, Expr::Column(_)))
+    parts.any(|it| matches!(it, Expr::Column(_) | Expr::Latest(..)))
 }
 
 /// Whether a filter can be true for the row. Its parts that do not name the field count as true.

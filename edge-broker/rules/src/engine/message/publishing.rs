@@ -6,42 +6,15 @@
 use edge_site::headers::VIA;
 use siphasher::sip128::SipHasher13;
 
-use super::{ELEMENTS_MAX, Message, keyed};
+use super::{Message, keyed};
 use crate::engine::deadband::{Comparison, KeyHash, Verdict};
 use crate::engine::key_of;
 use crate::engine::outlet::Outlet;
-use crate::engine::steps::STEP_BYTES_MAX;
 use crate::engine::timers::Delay;
 use crate::expr::{Expr, Row};
 
 impl Message<'_> {
-    pub(super) fn publish(&mut self, outlet: &Outlet, message: &Row<'_>) {
-        // Drop messages of other devices in the same topic first, so that their fields are not
-        // counted as missing or mistyped.
-        let is_foreign = |is_silent| {
-            self.shape.excludes_unread(&Row {
-                payload: None,
-                is_silent,
-                ..*message
-            })
-        };
-        if is_foreign(false) && (outlet.settings.delay != Delay::Silence || is_foreign(true)) {
-            return;
-        }
-        match self.shape.list(message) {
-            Some(list) if list.len() <= ELEMENTS_MAX => {
-                for item in list.iter().map(Some) {
-                    self.publish_row(outlet, &Row { item, ..*message }, true);
-                }
-            }
-            _ => {
-                let is_parsed = message.payload.is_some() || !outlet.settings.reads_payload;
-                self.publish_row(outlet, message, is_parsed && self.shape.each.is_none());
-            }
-        }
-    }
-
-    fn publish_row(&mut self, outlet: &Outlet, input: &Row<'_>, is_parsed: bool) {
+    pub(super) fn publish_row(&mut self, outlet: &Outlet, input: &Row<'_>, is_parsed: bool) {
         let silence = Row {
             is_silent: true,
             ..input.without_faults()
@@ -56,9 +29,9 @@ impl Message<'_> {
         if !restarts_timer && !is_selected {
             return;
         }
-        self.step.counts.excluded = 0;
+        self.count_selected();
         let key = shape.key(input);
-        if key.is_none() && shape.key.is_some() || self.step.bytes > STEP_BYTES_MAX {
+        if key.is_none() && shape.key.is_some() {
             self.step.counts.skipped = 1;
             return;
         }
@@ -127,11 +100,16 @@ impl Message<'_> {
             comparison,
         ) {
             (None, _) => self.step.counts.expired = 1,
-            (_, Comparison::Same) => {}
+            (_, Comparison::Same) => {
+                if let Some(deadband) = &mut self.deadband {
+                    deadband.refresh(key, row.timestamp_ms, self.step);
+                }
+            }
             (_, Comparison::Different) if holds => self.postpone(key, row)?,
             (Some(age_ms), _) => {
                 let [topic, payload, via] = &self.content(row)?;
-                let message = outlet.message([topic, payload, via], age_ms, self.step)?;
+                let times = (age_ms, row.own_time_ms);
+                let message = outlet.message([topic, payload, via], times, self.step)?;
                 if let Some(deadband) = &mut self.deadband {
                     let fits = deadband.write(key, row.timestamp_ms, self.step, self.steps);
                     fits.then_some(())?;

@@ -30,7 +30,13 @@ fn offer(triggers: &mut Triggers, mono_ms: u64, line: &str) -> bool {
         client: b"client",
         payload: payload.as_bytes(),
     };
-    triggers.handle_input(mono_ms, &input)
+    triggers.handle_input(
+        Now {
+            mono_ms,
+            wall_ms: 0,
+        },
+        &input,
+    )
 }
 
 #[test]

@@ -2,10 +2,12 @@
 
 use edge_site::{Header, Record, headers};
 use kafka_wire::Bytes;
-use routes::{Sources, View};
+use routes::Sources;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use super::Reading;
+use super::counter::Counter;
 use crate::expr::{Aggregate, Row, Select, Value};
 
 /// The size limit for the JSON values of a group's `first` and `last` aggregates, divided equally
@@ -79,11 +81,26 @@ impl Addition {
             .all(|it| it.kept.len() * stored_count <= VALUE_BYTES_MAX);
         (fits && key.len() <= KEY_BYTES_MAX).then_some(Addition(totals))
     }
+
+    /// Replaces the argument of each `increase` by its growth. Without `counters`, it adds nothing.
+    pub fn count(&mut self, select: &Select, mut counters: Option<&mut Vec<Counter>>) {
+        let all = self.0.iter_mut().zip(&select.aggregates);
+        let increases = all.filter(|(_, (kind, _))| *kind == Aggregate::Increase);
+        for (at, (total, _)) in increases.enumerate() {
+            match &mut counters {
+                Some(counters) if total.count > 0 => {
+                    counters.resize_with(counters.len().max(at + 1), Counter::default);
+                    total.number = counters[at].advance(total.number);
+                }
+                _ => total.count = 0,
+            }
+        }
+    }
 }
 
 impl Group {
     /// Creates an empty group for the message that is about to be added.
-    pub fn new(select: &Select, view: &View<'_>, row: &Row<'_>) -> Group {
+    pub fn new(select: &Select, &Reading { view, row, .. }: &Reading<'_>) -> Group {
         Group {
             sources: Sources::of(view),
             content: Content {
@@ -99,11 +116,13 @@ impl Group {
 
     /// Adds a message, unless the stored state already covers it. Returns `false` for a replayed
     /// message that predates the group, and so was not aggregated the first time either.
-    pub fn add(&mut self, select: &Select, view: &View<'_>, addition: Addition) -> bool {
+    pub fn add(&mut self, select: &Select, reading: &Reading<'_>, addition: Addition) -> bool {
+        let Reading { view, row, .. } = reading;
         if Some(view.record.offset) <= self.stored_to {
             return view.record.offset >= self.content.first;
         }
         self.sources.add(view);
+        (row.looked_up()).for_each(|topic| self.sources.add_topic(topic.as_bytes()));
         let totals = self.content.totals.iter_mut().zip(addition.0);
         for ((total, more), (kind, _)) in totals.zip(&select.aggregates) {
             total.add(*kind, more);
@@ -217,6 +236,10 @@ impl Total {
             Aggregate::Count => Value::Number(self.count as f64),
             Aggregate::Avg => Some(self.number / self.count as f64).into(),
             Aggregate::First | Aggregate::Last => Value::Json(stored_value),
+            // A sum of differences has noise in its last digits, which no meter has sent.
+            Aggregate::Increase if self.count > 0 => {
+                format!("{:.9e}", self.number).parse::<f64>().ok().into()
+            }
             _ => (self.count > 0).then_some(self.number).into(),
         }
     }

@@ -16,7 +16,7 @@ fn line(mqtt_topic: Option<&str>, payload: &[u8]) -> (String, Written) {
         mqtt_topic: mqtt_topic.map(str::as_bytes),
     };
     let mut out = Vec::new();
-    let written = layout.write(&mut out, "gw7", coordinates, payload);
+    let written = layout.write(&mut out, "gw7", coordinates, (payload, None));
     (String::from_utf8(out).unwrap(), written)
 }
 
@@ -97,4 +97,40 @@ fn a_line_is_not_much_longer_than_its_payload() {
     );
     let long = format!(r#"{{"{}":{numbers},"b":1}}"#, "a".repeat(1000));
     assert_eq!(fields(&long), "b=1");
+}
+
+#[test]
+fn a_payload_in_line_protocol_keeps_the_fields_tags_and_time_of_each_line() {
+    let time = "1795252323000000000";
+    for (payload, expected) in [
+        ("m t=1.5", "measurement=m t=1.5 5000007".to_owned()),
+        (
+            r#"a\ b,room=x\,y n=-2i,u=3u,on=t,s="a \"b\", c",bad=nan"#,
+            r#"room=x\,y,measurement=a\ b n=-2,u=3,on=1,s_text="a \"b\", c",bad_text="nan" 5000007"#
+                .to_owned(),
+        ),
+        (
+            "m,site=other,topic=t,measurement=n time=1i 12",
+            "site_=other,topic_=t,measurement_=n,measurement=m time_=1 5000007".to_owned(),
+        ),
+        (
+            &format!("# a comment\r\nm t=1i {time}\r\n\r\nn t=2i 1795252323\r\n"),
+            format!("measurement=m t=1 {time}\nmqtt,site=gw7,topic=a,measurement=n t=2 {time}"),
+        ),
+    ] {
+        let expected = format!("mqtt,site=gw7,topic=a,{expected}\n");
+        assert_eq!(line(Some("a"), payload.as_bytes()), (expected, Written::Whole));
+    }
+    for text in [
+        "a=1 b=2",
+        "door is open",
+        "m t=1 soon",
+        "m t=",
+        "m t=1\nno",
+        "# 5",
+    ] {
+        assert!(fields(text).starts_with("value_text="), "{text}");
+    }
+    let (lines, written) = line(Some(&"a".repeat(60_000)), "m t=1\n".repeat(1000).as_bytes());
+    assert!(written == Written::Shortened && lines.len() < 5 << 20);
 }

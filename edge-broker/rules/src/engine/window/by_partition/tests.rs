@@ -3,10 +3,11 @@
 use edge_site::{Record, RecordBatch, Unpacked};
 use fastrand::Rng;
 use kafka_wire::{BatchBuilder, Compression};
+use routes::View;
 
 use super::*;
 use crate::RuleConfig;
-use crate::engine::Engine;
+use crate::engine::{Engine, Input};
 
 const SELECT: &str =
     "count(*) AS n, sum(payload.t) AS t, first(payload.s) AS a, last(payload.s) AS z";
@@ -34,7 +35,7 @@ fn message(offset: i64, timestamp_ms: i64, key: &str, payload: &str) -> RecordBa
 
 fn feed(engine: &mut Engine, batch: &RecordBatch) {
     for (_, record) in Unpacked::new(batch, 0).records() {
-        engine.handle_record(Now::default(), 0, &View::of_own(record.unwrap()));
+        engine.handle_record(Input::default(), &View::of_own(record.unwrap()));
     }
 }
 
@@ -111,13 +112,15 @@ fn first_and_last_take_any_value_but_null() {
 
 #[test]
 fn a_window_closes_early_before_its_keys_outgrow_their_memory() {
-    let mut engine = engine(100);
+    let (mut engine, mut rows) = (engine(100), 0);
     for at in 0..100 {
         feed(
             &mut engine,
             &message(at, 0, &format!("{at:>60000}").repeat(2), "{}"),
         );
-        assert!(engine.windows().unwrap().group_bytes < HELD_BYTES_MAX + 130_000);
+        let steps = std::iter::from_fn(|| engine.poll_step(true));
+        rows += steps.map(|step| step.records.len()).sum::<usize>();
+        assert!((at as usize - rows) * 120_000 < super::super::GROUP_BYTES_MIN);
     }
 }
 
@@ -126,7 +129,7 @@ fn the_time_closes_no_window_to_which_another_rule_may_still_write() {
     let mut engine = engine(10);
     feed(&mut engine, &message(0, 5000, "a", "{}"));
     for (awaited_ms, is_open) in [(9999, true), (10_000, false)] {
-        engine.windows().unwrap().awaited_ms = awaited_ms;
+        engine.windows().unwrap().settings().awaited_ms = awaited_ms;
         engine.handle_time(
             Now {
                 mono_ms: 60_000,

@@ -1,0 +1,180 @@
+//! Lets a reader keep last values of its own, as they were at any position of the log.
+//!
+//! It takes them from a snapshot [before](Snapshot::before) some frame, and then applies the
+//! [`Updates`] from that frame on. So it can answer at its own pace, also in a backlog.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use door::background;
+use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, Site};
+
+use crate::index::Candidate;
+use crate::recency::replaces;
+use crate::selection::{Tally, everywhere};
+use crate::{Direction, Filter, Found, History, Selection, Snapshot, go_on_if};
+
+/// How much of the log is read at once.
+const READ_BYTES: usize = 128 << 10;
+/// Less than this is not worth the way to another thread.
+const INLINE_BYTES_MAX: usize = 4 << 10;
+
+/// A message that may become the last value of its MQTT topic.
+#[derive(Clone, Debug)]
+pub struct Update {
+    /// Its MQTT topic.
+    pub topic: Bytes,
+    /// Its payload.
+    pub payload: Bytes,
+    /// When it arrived.
+    pub arrival_ms: i64,
+    /// Its place in the log.
+    pub position: LogPosition,
+    /// Whether it is the copy of a retained message, which outlasts the message itself.
+    pub is_retained_copy: bool,
+    candidate: Candidate,
+}
+
+impl Update {
+    /// Copies a record, if it can be a last value.
+    pub fn of(found: &Found<'_>, site: &Site) -> Option<Update> {
+        let (topic, candidate) = Candidate::of(found, site)?;
+        Some(Update {
+            topic: Bytes::copy_from_slice(topic),
+            payload: Bytes::copy_from_slice(found.payload()),
+            arrival_ms: found.arrival_ms,
+            position: found.position,
+            is_retained_copy: found.topic.is_internal(),
+            candidate,
+        })
+    }
+
+    /// Whether it becomes the last value whatever its topic has had before.
+    pub fn replaces_any(&self) -> bool {
+        !self.is_retained_copy && !self.candidate.recency.is_late
+    }
+
+    /// Whether it takes the place of an earlier update of its topic.
+    pub fn replaces(&self, present: &Update) -> bool {
+        let rank = |it: &Update| it.candidate.rank(it.position.partition);
+        let site_ms = |it: &Update| it.candidate.recency.site_ms;
+        match (self.is_retained_copy, present.is_retained_copy) {
+            // A copy can be written again much later, and its tombstone may only mean its expiry.
+            (true, false) => !self.candidate.clears && site_ms(self) > site_ms(present),
+            (false, true) => self.replaces_any() || site_ms(self) >= site_ms(present),
+            _ => replaces(rank(self), rank(present)),
+        }
+    }
+}
+
+/// The updates of the topics that match a filter, in the order of the log.
+pub struct Updates {
+    history: History,
+    filter: Filter,
+    frames: FrameReader,
+    /// A frame that was read, and lay beyond what was asked for.
+    ahead: Option<Arc<CommittedFrame>>,
+    selection: Option<Arc<Selection>>,
+}
+
+impl History {
+    /// Follows the committed log from a frame on.
+    pub fn updates(&self, filter: Filter, from_frame: u64) -> Updates {
+        let frames = self.site().frames(Some(from_frame));
+        Updates {
+            history: self.clone(),
+            filter,
+            frames: frames.reading(READ_BYTES).read_committed(),
+            ahead: None,
+            selection: None,
+        }
+    }
+}
+
+impl Updates {
+    /// The first frame that may have further updates.
+    pub fn next_frame(&self) -> u64 {
+        let ahead = self.ahead.as_ref().map(|frame| frame.index);
+        ahead.unwrap_or_else(|| self.frames.next_index())
+    }
+
+    /// Reads some of the frames up to `last_frame`. Returns `None` if none of them is left.
+    pub async fn read(&mut self, last_frame: u64) -> Result<Option<Vec<Update>>, FrameReadError> {
+        let (mut frames, mut bytes) = (Vec::new(), 0);
+        while bytes < READ_BYTES
+            && let Some(frame) = self.take_frame(last_frame).await?
+        {
+            let mut frame = CommittedFrame::clone(&frame);
+            frame.batches.sort_by_key(|(tp, _)| *tp);
+            let sizes = frame.batches.iter().map(|(_, it)| it.bytes().len());
+            bytes += sizes.sum::<usize>();
+            frames.push(frame);
+        }
+        if frames.is_empty() {
+            return Ok(None);
+        }
+        self.selection.take_if(|it| !it.snapshot.is_current());
+        let select = || Arc::new(self.history.following().updates_of(self.filter.clone()));
+        let selection = self.selection.get_or_insert_with(select).clone();
+        let find = move || updates_in(&frames, &selection);
+        if bytes <= INLINE_BYTES_MAX {
+            return Ok(Some(find()));
+        }
+        Ok(Some(background::unblock(find).await))
+    }
+
+    async fn take_frame(
+        &mut self,
+        last_frame: u64,
+    ) -> Result<Option<Arc<CommittedFrame>>, FrameReadError> {
+        while self.ahead.is_none() {
+            match self.frames.next_committed().await {
+                Ok(None) => break,
+                Ok(frame) => self.ahead = frame,
+                Err(FrameReadError::Gone { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(self.ahead.take_if(|frame| frame.index <= last_frame))
+    }
+}
+
+fn updates_in(frames: &[CommittedFrame], selection: &Selection) -> Vec<Update> {
+    let mut updates = Vec::new();
+    let mut take = |found: &Found<'_>| {
+        updates.extend(Update::of(found, selection.snapshot.site()));
+        ControlFlow::Continue(())
+    };
+    for frame in frames {
+        let how = (&everywhere(), Direction::Forwards);
+        let _ = selection.visit_frame(frame, how, &mut Tally::default(), &mut take);
+    }
+    updates
+}
+
+impl Snapshot {
+    fn updates_of(&self, filter: Filter) -> Selection {
+        let all = self.messages_and_retained().for_subscribers();
+        all.matching(Some(filter))
+    }
+
+    /// Searches the log backwards for the last value of one topic before a position. It blocks.
+    pub fn last_value_before(&self, topic: &[u8], position: LogPosition) -> Option<Update> {
+        let topic = Bytes::copy_from_slice(topic);
+        let filter = Filter::new(move |other| other == topic);
+        let mut reader = (self.updates_of(filter)).read(Direction::Backwards, Some(position));
+        let (mut newest, mut is_final) = (None::<Update>, false);
+        while !is_final && !reader.is_done() {
+            reader.step(&mut |found| {
+                if let Some(earlier) = Update::of(found, self.site()) {
+                    is_final = earlier.replaces_any();
+                    newest.take_if(|later| !later.replaces(&earlier));
+                    newest.get_or_insert(earlier);
+                }
+                go_on_if(!is_final)
+            });
+        }
+        newest
+    }
+}

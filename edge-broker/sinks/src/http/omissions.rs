@@ -1,0 +1,62 @@
+//! Keeps track of what InfluxDB did not get, for the status. This module does no I/O.
+
+use alarm_codes::AlarmCode;
+use host::table::counted;
+use uplink::{Alarm, quote};
+
+/// The status names this many of the topics whose messages had no field.
+const TOPICS_MAX: usize = 5;
+
+#[derive(Default)]
+pub(super) struct Omissions {
+    /// Whether any message has had a field.
+    pub has_fields: bool,
+    /// The number of messages from which fields were omitted because of a limit.
+    pub shortened: u64,
+    /// The first topics with a message that had no field, and one more if there are further ones.
+    topics: Vec<Box<[u8]>>,
+}
+
+impl Omissions {
+    pub fn add_without_fields(&mut self, topic: &[u8]) {
+        if self.topics.len() <= TOPICS_MAX && self.topics.iter().all(|it| **it != *topic) {
+            self.topics.push(topic.into());
+        }
+    }
+
+    pub fn add(&mut self, more: &Omissions) {
+        self.has_fields |= more.has_fields;
+        self.shortened += more.shortened;
+        (more.topics.iter()).for_each(|topic| self.add_without_fields(topic));
+    }
+
+    pub fn notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.shortened > 0 {
+            let messages = counted(self.shortened, "message");
+            notes.push(format!(
+                "{messages} had over 256 fields, too long a name or too many lines, and went \
+                 without those"
+            ));
+        }
+        if !self.topics.is_empty() {
+            let named = self.topics.iter().take(TOPICS_MAX);
+            let mut named = Vec::from_iter(named.map(|it| quote(&String::from_utf8_lossy(it))));
+            named.extend((self.topics.len() > TOPICS_MAX).then(|| "and others".to_owned()));
+            let named = named.join(", ");
+            notes.push(format!("messages without any field were left out: {named}"));
+        }
+        notes
+    }
+
+    pub fn alarm(&self) -> Option<Alarm> {
+        (!self.has_fields && !self.topics.is_empty()).then(|| {
+            Alarm::new(
+                AlarmCode::UplinkNoFields,
+                "InfluxDB has got nothing, because no message has had a field",
+                "send JSON, numbers, text or line protocol; for Sparkplug B, forward the output of \
+                 a rule with decode = \"sparkplug\"",
+            )
+        })
+    }
+}

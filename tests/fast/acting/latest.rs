@@ -1,0 +1,165 @@
+//! The function `latest`.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use test_support::bridged::publisher;
+use test_support::gateway::{Gateway, Setup};
+use test_support::page::Tab;
+use test_support::{needs_uptime, scratch};
+
+use super::{Machine, feed, send};
+
+/// A rule that writes each reading of a zone beside the result of `latest`.
+fn pairs(arguments: &str) -> String {
+    format!(
+        "[[rule]]\nname = 'pairs'\nto = 'pairs'\nwhere = \"topic LIKE 'zone/%/temp'\"\n\
+         select = \"payload AS n, latest({arguments}) AS other\"\n"
+    )
+}
+
+const SETPOINT: &str = "'zone/' || topic_level(2) || '/setpoint'";
+
+/// The values of `latest`, in the order of the readings' numbers.
+fn others(gateway: &Gateway) -> Vec<Value> {
+    let rows = gateway.values("pairs");
+    let mut rows: Vec<Value> = rows.iter().map(|it| it.parse().unwrap()).collect();
+    rows.sort_by_key(|row| row["n"].as_u64());
+    rows.iter().map(|row| row["other"].clone()).collect()
+}
+
+/// Sends drawn setpoints and readings, and adds what `latest` should give for each reading.
+fn send_drawn(
+    gateway: &Gateway,
+    seed: u64,
+    setpoints: &mut [Option<u32>],
+    expected: &mut Vec<Value>,
+) {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut device = publisher(gateway.mqtt());
+    for _ in 0..120 {
+        let zone = random.usize(..setpoints.len());
+        let (topic, value) = (format!("zone/{zone}/setpoint"), random.u32(..1000));
+        match random.u8(..12) {
+            0 => {
+                device.retain_acked(&topic, b"");
+                setpoints[zone] = None;
+                continue;
+            }
+            1 | 2 => _ = device.retain_acked(&topic, value.to_string().as_bytes()),
+            3 | 4 => _ = device.publish_acked(&topic, value.to_string().as_bytes()),
+            _ => {
+                let number = expected.len().to_string();
+                device.publish_acked(&format!("zone/{zone}/temp"), number.as_bytes());
+                expected.push(json!(setpoints[zone]));
+                continue;
+            }
+        }
+        setpoints[zone] = Some(value);
+    }
+}
+
+fn gives_the_value_before_each_reading(dir: &Path, layout: &str) {
+    let (mut setpoints, mut expected) = ([None; 6], Vec::new());
+    let without_rule = Setup::on(dir).config(layout);
+    let with_rule = Setup::on(dir).config(layout).config(&pairs(SETPOINT));
+    // The rule begins after some setpoints, runs, misses a backlog, and runs again.
+    for (seed, has_rule) in [(1, false), (2, true), (3, false), (4, true)] {
+        let gateway = if has_rule {
+            with_rule.start()
+        } else {
+            without_rule.start()
+        };
+        send_drawn(&gateway, seed, &mut setpoints, &mut expected);
+        if seed == 1 {
+            expected.clear();
+        } else if has_rule {
+            feed(&gateway, &[]);
+            assert_eq!(others(&gateway), expected, "round {seed}");
+        }
+        gateway.kill9();
+    }
+    let gateway = with_rule.start();
+    let tried = gateway.json("rule try pairs -n 1000");
+    let tried = tried["output"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["payload"].as_str().unwrap());
+    let tried = Vec::from_iter(tried.map(|it| it.parse::<Value>().unwrap()["other"].clone()));
+    assert_eq!(tried[tried.len() - expected.len()..], expected);
+}
+
+#[test]
+fn the_value_is_that_before_the_input_also_in_a_backlog_and_in_a_trial() {
+    gives_the_value_before_each_reading(scratch().path(), "");
+}
+
+#[test]
+fn the_value_may_be_in_another_partition_or_topic() {
+    let layout =
+        "[topics]\npartitions = 3\n[[route]]\nfilter = 'zone/1/setpoint'\ntopic = 'other'\n";
+    gives_the_value_before_each_reading(scratch().path(), layout);
+}
+
+#[test]
+fn the_age_of_a_value_counts_to_the_input() {
+    needs_uptime!();
+    let (machine, config) = (Machine::new(), pairs("'mode', 600"));
+    machine.start(&config).kill9();
+    let gateway = machine.start("");
+    send(&gateway, &["mode AUTO", "zone/a/temp 1"]);
+    machine.pass(700);
+    send(&gateway, &["zone/a/temp 2"]);
+    gateway.kill9();
+    let gateway = machine.start(&config);
+    feed(&gateway, &[]);
+    assert_eq!(others(&gateway), [json!("AUTO"), json!(null)]);
+}
+
+#[test]
+fn values_that_outgrow_the_memory_of_a_rule_are_found_in_the_log() {
+    let config = pairs("'assets/' || topic_level(2)").replace(" AS other", ".line AS other");
+    let gateway = Setup::fresh().config(&config).start();
+    let note = "x".repeat(200_000);
+    for line in 0..50 {
+        send(
+            &gateway,
+            &[&format!(
+                r#"assets/{line} {{"line":{line},"note":"{note}"}}"#
+            )],
+        );
+    }
+    let readings = Vec::from_iter((0..52).map(|at| format!("zone/{at}/temp {at}")));
+    feed(
+        &gateway,
+        &Vec::from_iter(readings.iter().map(String::as_str)),
+    );
+    let expected = (0..52).map(|line| json!((line < 50).then_some(line)));
+    assert_eq!(others(&gateway), Vec::from_iter(expected));
+}
+
+#[test]
+fn a_denial_of_the_other_topic_covers_the_output() {
+    let setup = Setup::fresh().local_anonymous();
+    let gateway = setup.config(&pairs("'secret/' || topic_level(2)")).start();
+    let rights = "--subscribe # --subscribe $admin/messages --deny-subscribe secret/a";
+    let password = gateway.add_user("guest", rights);
+    feed(
+        &gateway,
+        &[
+            "secret/a 17",
+            "secret/b 18",
+            "zone/a/temp 1",
+            "zone/b/temp 2",
+        ],
+    );
+    let tab = Tab::at(gateway.http()).log_in(&json!({ "user": "guest", "password": password }));
+    let found = tab
+        .ok("messages/search", &json!({ "topic": "pairs" }))
+        .to_string();
+    assert!(
+        found.contains(r#"\"other\":18"#) && !found.contains(r#"\"other\":17"#),
+        "{found}"
+    );
+}
