@@ -166,7 +166,7 @@ pub const SCENARIOS: &[Scenario] = &[
         run: acting::run,
     },
     Scenario {
-        name: "rules",
+        name: "rule-flood",
         about: "the CPU that 1 to 50 rules add to a flood",
         run: acting::flood::run,
     },

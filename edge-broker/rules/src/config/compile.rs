@@ -21,7 +21,7 @@ impl RuleConfig {
     fn compile_expanded(&self, site: &str, zone: &Zone) -> Result<Rule, Problem> {
         self.check_publishing()?;
         let mut fields = Fields::at_site(site, &zone.offsets);
-        let shape = self.shape(&mut fields)?;
+        let mut shape = self.shape(&mut fields)?;
         let (select, reduction) = if self.is_alarm() {
             let (select, reduction) = self.alarm_output(&mut fields)?;
             (Some(select), reduction)
@@ -36,6 +36,7 @@ impl RuleConfig {
                 format!("is missing, but the rule uses item: {remedy}"),
             );
         }
+        shape.members = fields.members();
         Ok(Rule {
             name: self.name.clone(),
             publishing: self.publishing(shape.mqtt_topic.as_ref(), &fields)?,
@@ -84,6 +85,7 @@ impl RuleConfig {
         };
         Ok(Shape {
             reads_text: self.plain_text,
+            members: None,
             decodes_sparkplug: self.decodes_sparkplug(),
             topics,
             each,

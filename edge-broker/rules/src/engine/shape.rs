@@ -5,11 +5,8 @@ use std::borrow::Cow;
 use routes::Implausible;
 use serde_json::Value as Json;
 
+use super::parse_payload;
 use crate::expr::{Expr, Row, Topics, Value};
-
-/// The largest payload that is parsed, because parsed JSON can take thirty times the memory. A
-/// larger one counts as unreadable.
-const PAYLOAD_BYTES_MAX: usize = 256 << 10;
 
 /// The longest key or MQTT topic that an expression may give.
 const NAME_BYTES_MAX: usize = 1024;
@@ -19,6 +16,8 @@ const NAME_BYTES_MAX: usize = 1024;
 pub struct Shape {
     /// Whether a payload that is not JSON is read as text (`plain_text`).
     pub reads_text: bool,
+    /// The members of a payload that the rule reads, unless it needs the whole.
+    pub members: Option<Vec<String>>,
     pub decodes_sparkplug: bool,
     /// Messages on other MQTT topics are of no concern to the rule.
     pub topics: Option<Topics>,
@@ -38,20 +37,9 @@ pub enum TimeFault {
     Implausible(Implausible),
 }
 
-/// Parses a payload. With `reads_text`, one that is not JSON may be a string.
-pub fn parse_payload(bytes: &[u8], reads_text: bool) -> Option<Json> {
-    let bytes = Some(bytes).filter(|it| it.len() <= PAYLOAD_BYTES_MAX)?;
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    match serde_json::from_slice(bytes) {
-        Ok(json) => Some(json),
-        Err(_) if reads_text => plain_text(bytes).map(Json::from),
-        Err(_) => None,
-    }
-}
-
 impl Shape {
     pub fn payload(&self, value: Option<&[u8]>) -> Option<Json> {
-        parse_payload(value?, self.reads_text)
+        parse_payload(value?, self.members.as_deref(), self.reads_text)
     }
 
     /// The time at which a row's reading was taken, if that is known.
@@ -115,11 +103,4 @@ fn if_evaluable<'e>(expr: Option<&'e Expr>, row: &Row<'_>) -> Option<&'e Expr> {
 
 fn name(value: Value<'_>) -> Option<Cow<'_, str>> {
     value.into_text().filter(|it| it.len() <= NAME_BYTES_MAX)
-}
-
-/// Reads a payload as text. This excludes an empty payload, which clears a retained message, and
-/// one that begins with a brace, which is damaged JSON.
-fn plain_text(bytes: &[u8]) -> Option<&str> {
-    let text = str::from_utf8(bytes).ok()?.trim();
-    (!text.is_empty() && !text.starts_with('{')).then_some(text)
 }

@@ -7,7 +7,7 @@ use std::ops::BitOrAssign;
 
 use jiff::tz::TimeZone;
 
-use super::{Affixes, Column, Expr, Path, Row, Value};
+use super::{Affixes, Column, Expr, Part, Path, Row, Value};
 
 /// The bit shared by all values that are not fields, and by a rule's fields after the 63rd.
 const UNNAMED: u64 = 1 << 63;
@@ -82,6 +82,16 @@ impl Fields {
 
     pub fn uses_item(&self) -> bool {
         self.paths.iter().any(|it| it.starts_at_item)
+    }
+
+    /// The members of the payload in which all fields lie, or `None` if one is not in a member.
+    pub fn members(&self) -> Option<Vec<String>> {
+        let member = |path: &Path| match path.parts.first()? {
+            Part::Name(name) => Some(name.clone()),
+            Part::Index(_) => None,
+        };
+        let of_payload = self.paths.iter().filter(|it| !it.starts_at_item);
+        of_payload.map(member).collect()
     }
 
     /// Returns the comma-separated names of the fields in a bit set.

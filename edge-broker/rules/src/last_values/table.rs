@@ -124,7 +124,7 @@ impl Table {
 /// A payload that is not JSON, such as `ON`, is a text.
 pub fn parse(update: &Update) -> Option<Arc<LastValue>> {
     Some(Arc::new(LastValue {
-        json: parse_payload(&update.payload, true)?,
+        json: parse_payload(&update.payload, None, true)?,
         arrival_ms: update.arrival_ms,
     }))
 }

@@ -19,9 +19,9 @@ const SPELLED_OUT: &str = "deadband = { 'payload.temperature_c > 2000' = 0 }\n\
 const THINNING: &str = "to = 'changes'\ndeadband = { 'payload.temperature_c' = 100 }";
 const SETPOINT: &str = "alarm = \"payload.temperature_c > latest('limit/' || topic)\"";
 
-/// `rules`.
+/// `rule-flood`.
 pub fn run(options: &Options) -> io::Result<Table> {
-    let mut table = Table::new("rules");
+    let mut table = Table::new("rule-flood");
     let whole = format!("[[rule]]\nname = 'all'\nfrom = 'mqtt'\n{THINNING}");
     for (what, clients, config) in [
         (

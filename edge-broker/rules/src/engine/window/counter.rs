@@ -1,5 +1,7 @@
 //! Follows a counter, such as an energy meter, through resets and glitches.
 
+use std::mem::take;
+
 use serde::{Deserialize, Serialize};
 
 /// This type is part of the stored format.
@@ -7,25 +9,36 @@ use serde::{Deserialize, Serialize};
 pub struct Counter {
     /// The reading from which further growth counts.
     level: Option<f64>,
-    /// Whether the last reading was a 0 that may be a glitch.
-    follows_zero: bool,
+    /// The last growth other than 0.
+    step: f64,
+    /// The number of readings of 0 since `level`. The next other reading shows what they meant.
+    zeros: u8,
 }
 
 impl Counter {
     /// Takes the next reading, and returns by how much the counter has grown.
     pub fn advance(&mut self, reading: f64) -> f64 {
         let level = *self.level.get_or_insert(reading);
-        let is_lone_zero = reading == 0.0 && !self.follows_zero;
-        self.follows_zero = reading == 0.0;
-        let growth = if reading >= level {
-            reading - level
-        } else if is_lone_zero || level - reading < level.abs() / 10.0 {
+        if reading == 0.0 && level > 0.0 {
+            self.zeros = self.zeros.saturating_add(1);
+            return 0.0;
+        }
+        // A rain gauge that is reset each day may be back at its old reading with one step.
+        // A meter whose source sent zeros for a while is back with a leap of its whole register.
+        let has_restarted = take(&mut self.zeros) > 1 && reading <= self.step * 10.0;
+        let is_dip = reading < level && level - reading < level.abs() / 10.0;
+        let growth = if has_restarted || (reading < level && !is_dip) {
+            reading.max(0.0)
+        } else if is_dip {
             // The level stays, so that the way back up to it does not count.
             return 0.0;
         } else {
-            reading.max(0.0)
+            reading - level
         };
         self.level = Some(reading);
+        if growth > 0.0 {
+            self.step = growth;
+        }
         growth
     }
 }
@@ -42,7 +55,10 @@ mod tests {
             (&[100, 120, 0, 8], 28),
             (&[100, 120, 119, 110, 125], 25),
             (&[100, 120, 0, 121, 0, 125], 25),
-            (&[2, 0, 0, 2], 2),
+            (&[396, 397, 0, 0, 0, 413], 17),
+            (&[397, 0, 0, 395, 398], 1),
+            (&[100, 101, 0, 0, 50], 51),
+            (&[0, 2, 0, 0, 2], 4),
             (&[0, 0, 5], 5),
         ] {
             let mut counter = Counter::default();
