@@ -324,7 +324,9 @@ impl Connection {
         let address = self.address.clone();
         let protocol_error = |reason: String| ConnectError::new(Stage::Protocol, &address, reason);
         let unanswered = |error: io::Error| match error.kind() {
-            io::ErrorKind::TimedOut => protocol_error("no answer to the first request".into()),
+            io::ErrorKind::TimedOut => {
+                protocol_error("no answer to the first request".into()).silent()
+            }
             _ if tls_error(&error).is_some() => ConnectError::of_io(&address, &error),
             _ => protocol_error(format!("{} at the first request", plain_message(&error))),
         };

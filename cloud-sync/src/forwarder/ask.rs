@@ -307,6 +307,15 @@ impl Forwarder {
     }
 
     pub(super) fn note_unreached(&mut self, source: Source, error: ConnectError, now: Ms) {
+        let has_worked = match source {
+            Source::Link(id) => self.links.get(&id).is_some_and(|it| it.answered_at > 0),
+            _ => self.reach.has_answered(),
+        };
+        let error = if has_worked {
+            error.after_success()
+        } else {
+            error
+        };
         // Links go to addresses that the cluster names.
         let error = match source {
             Source::Link(_) => error.advertised(),

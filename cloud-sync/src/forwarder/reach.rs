@@ -77,6 +77,11 @@ impl Reach {
         self.failing.contains_key(&source)
     }
 
+    /// Whether any broker has ever responded.
+    pub fn has_answered(&self) -> bool {
+        self.answered_at.is_some()
+    }
+
     /// Returns when the current period of health or of failure began.
     pub fn since(&self) -> Ms {
         self.since

@@ -212,7 +212,8 @@ impl Forwarder {
         }
     }
 
-    /// Returns the time until the next retry, if anything is failing.
+    /// Returns the time until the next retry, if anything is failing. A wait that is over does not
+    /// count: its retry is under way, or it follows another one, as links follow the query.
     pub fn next_try_ms(&self, now: Ms) -> Option<Ms> {
         let links = self.links.values().filter(|link| link.tries.any());
         let waits = links.filter_map(|link| match link.state {
@@ -223,8 +224,9 @@ impl Forwarder {
         waits
             .chain(self.queries.next_try())
             .chain(refused.map(|p| p.not_before))
+            .filter(|at| *at > now)
             .min()
-            .map(|at| at.saturating_sub(now))
+            .map(|at| at - now)
     }
 
     /// Returns the status of every topic.

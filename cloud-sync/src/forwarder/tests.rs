@@ -20,6 +20,7 @@ use uplink::{ConnectError, Stage};
 
 use super::{
     Forwarder,
+    reach::Source,
     types::{
         Broker, Chunk, Class, Control, ControlAnswer, CreateAnswer, Finding, Identity, Leader,
         LinkId, LocalTopic, Marks, Metadata, Ms, NewTopic, Note, Output, Packed, PartAnswer,
@@ -767,6 +768,28 @@ fn while_no_address_answers_only_the_query_probes() {
         1,
         "what the query found is dialled at once"
     );
+}
+
+#[test]
+fn the_next_try_is_that_of_the_query_while_no_address_answers() {
+    let mut bench = live();
+    bench.nobody_answers = true;
+    bench.break_link();
+    bench.commit(tp(1, 0), 5);
+    bench.pass(60_000);
+    let wait_ms = bench.core.status(bench.now).next_try_ms;
+    assert!(wait_ms > Some(0), "{wait_ms:?}");
+}
+
+#[test]
+fn silence_gets_advice_about_the_protocol_only_if_central_has_never_answered() {
+    let hint = |mut core: Forwarder| {
+        let error = ConnectError::new(Stage::Protocol, "b", "no answer").silent();
+        core.note_unreached(Source::Control, error, 5000);
+        core.reachability(5000).2.unwrap().hint
+    };
+    assert!(hint(forwarder(settings())).contains("TLS"));
+    assert!(hint(live().core).starts_with("check the uplink and this broker"));
 }
 
 #[test]

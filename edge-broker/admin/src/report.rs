@@ -444,7 +444,7 @@ pub struct Forward {
     /// Age of the oldest record that waits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oldest_age_ms: Option<u64>,
-    /// The time until the next retry.
+    /// The time until the next retry. `None` while one is under way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_try_ms: Option<u64>,
     /// Records that went to `_dead_letter` since the start.

@@ -190,7 +190,7 @@ impl Dialer {
         };
         let timeout = async {
             stalled(traffic, STAGE_TIMEOUT).await;
-            Err(ConnectError::new(Stage::Tls, address, no_answer()))
+            Err(ConnectError::new(Stage::Tls, address, no_answer()).silent())
         };
         Ok(Box::new(
             tls.handshake(host, address, socket).or(timeout).await?,

@@ -70,6 +70,8 @@ pub struct ConnectError {
     pub advertised: bool,
     /// Whether a login or a certificate was explicitly refused. See [`crate::Denial`].
     pub is_denied: bool,
+    /// Whether the server took the connection, and then sent nothing.
+    pub is_silent: bool,
 }
 
 impl Stage {
@@ -196,6 +198,7 @@ impl ConnectError {
             reason: reason.to_string(),
             advertised: false,
             is_denied: false,
+            is_silent: false,
         }
     }
 
@@ -210,6 +213,23 @@ impl ConnectError {
     #[must_use]
     pub fn denied_if(self, is_denied: bool) -> Self {
         Self { is_denied, ..self }
+    }
+
+    /// Marks this error as that of a server which took the connection, and then sent nothing.
+    #[must_use]
+    pub fn silent(self) -> Self {
+        let is_silent = true;
+        Self { is_silent, ..self }
+    }
+
+    /// The same error at a server that has worked with these settings. Its silence then means that
+    /// it hangs, and not that it speaks another protocol.
+    #[must_use]
+    pub fn after_success(mut self) -> Self {
+        if self.is_silent {
+            self.stage = Stage::Request;
+        }
+        self
     }
 
     /// Marks this error as concerning an address that the cluster advertised.

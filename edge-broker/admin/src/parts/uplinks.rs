@@ -198,7 +198,7 @@ fn forward(entry: &report::Uplink, status: &UplinkStatus, out_per_s: f64) -> For
         waiting: entry.waiting,
         out_per_s,
         oldest_age_ms: entry.oldest_age_ms,
-        next_try_ms: status.next_try_ms.or(retries_ms.min()),
+        next_try_ms: (status.next_try_ms.into_iter().chain(retries_ms.min())).find(|ms| *ms > 0),
         dead_lettered: status.records_dead_lettered,
         perhaps_twice: status.perhaps_twice,
     }
