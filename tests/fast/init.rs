@@ -307,6 +307,8 @@ fn a_section_may_stand_twice_and_a_key_may_not() {
             "mqtt.listener stands twice, in lines 3 and 11",
         ),
         ("[[site]]", "site stands twice, in lines 5 and 11"),
+        ("[[route]]\n[route]", "write [[route]] both times"),
+        ("[route]\n[[route]]", "[[route]] for the entries of a list"),
         ("[mqtt]\nno_key = 1", ":12: unknown key mqtt.no_key"),
         ("[mqtt]\nacl_file = \"", ":12: not valid TOML"),
     ] {

@@ -378,7 +378,7 @@ impl Reader<'_> {
             "{} stands twice, in lines {first} and {second}",
             repeat.path
         );
-        self.problem(second, "", message).allowed = Some("keep one of them".into());
+        self.problem(second, "", message).allowed = Some(repeat.remedy());
     }
 
     fn problem(&mut self, line: usize, key: &str, message: String) -> &mut Problem {

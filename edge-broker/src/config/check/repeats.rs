@@ -26,6 +26,26 @@ pub struct Repeat {
     pub first: usize,
     pub second: usize,
     is_table: bool,
+    is_list: bool,
+    /// Whether the second place is a header.
+    is_header: bool,
+}
+
+impl Repeat {
+    /// What to do about it.
+    pub fn remedy(&self) -> String {
+        let names = self.path.split('.').filter_map(|it| it.split('[').next());
+        let name = Vec::from_iter(names).join(".");
+        if self.is_header && self.is_list {
+            format!("write [[{name}]] both times: each entry of a list has double brackets")
+        } else if self.is_header && self.is_table {
+            format!(
+                "write both alike: [[{name}]] for the entries of a list, [{name}] for a section"
+            )
+        } else {
+            "keep one of them".to_owned()
+        }
+    }
 }
 
 /// Parses a text, and reads a section that stands twice as one.
@@ -56,7 +76,12 @@ fn find_repeat(text: &str, span: &Range<usize>, is_section: bool) -> Option<Repe
     let rest = if is_section { "]" } else { &text[span.end..] };
     let renamed = format!("{}'the second'{rest}", &text[..span.start]);
     let (document, _) = DeTable::parse_recoverable(&renamed);
-    search(document.get_ref(), "", name, span.start)
+    let repeat = search(document.get_ref(), "", name, span.start)?;
+    let is_header = text[span.end..].trim_start().starts_with(']');
+    Some(Repeat {
+        is_header,
+        ..repeat
+    })
 }
 
 /// Looks for `name` in the table that has a key at the offset `second`.
@@ -68,6 +93,8 @@ fn search(table: &DeTable<'_>, prefix: &str, name: &str, second: usize) -> Optio
             first: key.span().start,
             second,
             is_table: value.get_ref().is_table(),
+            is_list: value.get_ref().is_array(),
+            is_header: false,
         });
     }
     table.iter().find_map(|(key, value)| {
