@@ -255,12 +255,12 @@ fn clients_of_all_doors_are_listed_while_they_are_there_and_when_they_are_gone()
     sensor.publish(gateway.device(), topic, "2");
     sensor.drive_until(gateway.device(), |_| gateway.log("mqtt").len() == 3);
 
-    let all = gateway.json("clients --all --sort in");
+    let all = gateway.json("clients --all --sort out");
     let row = |one: &Value| json!([one["door"], one["messages_in"], one["messages_out"]]);
     let rows = Value::from_iter(all["items"].as_array().unwrap().iter().map(row));
     assert_eq!(
         rows,
-        json!([["kafka", 3, 3], ["device", 2, 0], ["mqtt", 1, 0]])
+        json!([["kafka", 3, 3], ["mqtt", 1, 0], ["device", 2, 0]])
     );
     assert_eq!(gateway.json("clients --all -n 1")["total"], 3);
     assert_eq!(gateway.json("clients --all press-*")["total"], 1);

@@ -217,6 +217,9 @@ fn bind_http(address: &str) -> Result<Listeners, Failure> {
 async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
     for count in 1..=u64::MAX {
         state.dashboard.handle_sample(&app, app.sample().await);
+        if count.is_multiple_of(door::rates::PERIOD_S) {
+            crate::commands::clients::turn_rates(&app);
+        }
         let tls = state.active.get().tls.clone();
         if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_CHECK)) {
             background::unblock(move || tls.look()).await;

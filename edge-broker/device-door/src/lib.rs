@@ -303,6 +303,11 @@ impl Devices {
         self.door.presence.list(self.door.now_ms())
     }
 
+    /// Ends a period of the devices' [`door::rates`].
+    pub fn turn_rates(&self) {
+        self.door.presence.turn_rates();
+    }
+
     /// The devices that left or were refused lately, the newest first.
     pub fn departures(&self) -> Vec<Departure> {
         self.door.presence.departures.newest()

@@ -6,8 +6,10 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use door::departures::{Departure, Departures};
+use door::rates::{Noted, Rates};
 use door::{Signal, lock};
 use mqtt_door::{Broker, OfflineReason, Online};
 
@@ -23,6 +25,7 @@ pub struct Presence {
     disconnected: Mutex<HashMap<String, (Arc<str>, u64)>>,
     /// The sessions that ended and the devices that were refused, with the reasons.
     pub departures: Departures,
+    rates: Rates,
 }
 
 /// A connection on which a device has just proved its key.
@@ -58,7 +61,7 @@ pub struct Seen {
 }
 
 /// A device that is connected.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ConnectedDevice {
     /// The device's name.
     pub name: String,
@@ -68,6 +71,8 @@ pub struct ConnectedDevice {
     pub connected_ms: u64,
     /// Messages that the device has sent since then.
     pub messages_in: u64,
+    /// The recent rate of its messages, also over earlier connections.
+    pub in_per_s: f64,
     /// Commands that the device has confirmed since then.
     pub messages_out: u64,
 }
@@ -81,6 +86,7 @@ struct Slot {
     since_ms: u64,
     last_frame_ms: AtomicU64,
     messages_in: AtomicU64,
+    noted: Noted,
     messages_out: AtomicU64,
     /// The first reason that was recorded for ending the connection.
     reason: OnceLock<(OfflineReason, String)>,
@@ -110,13 +116,33 @@ impl Presence {
         lock(&self.slots).len()
     }
 
+    fn note_rate(&self, name: &str, slot: &Slot) {
+        let total = slot.messages_in.load(Relaxed);
+        self.rates.note(name, total, &slot.noted);
+    }
+
+    fn note_rates(&self) {
+        for (name, slot) in lock(&self.slots).iter() {
+            self.note_rate(name, slot);
+        }
+    }
+
+    /// Ends a period of the devices' rates.
+    pub fn turn_rates(&self) {
+        self.note_rates();
+        self.rates.turn(Instant::now());
+    }
+
     /// Returns all connected devices, in no particular order.
     pub fn list(&self, now_ms: u64) -> Vec<ConnectedDevice> {
+        self.note_rates();
+        let now = Instant::now();
         let device = |(name, slot): (&String, &Arc<Slot>)| ConnectedDevice {
             name: name.clone(),
             line: slot.line.to_string(),
             connected_ms: now_ms.saturating_sub(slot.since_ms),
             messages_in: slot.messages_in.load(Relaxed),
+            in_per_s: self.rates.per_s(name.as_str(), now),
             messages_out: slot.messages_out.load(Relaxed),
         };
         lock(&self.slots).iter().map(device).collect()
@@ -248,6 +274,7 @@ impl Drop for Lease {
         if let Some(mut online) = self.online.take() {
             online.reason = reason;
         }
+        self.presence.note_rate(&self.name, &self.slot);
         if self.slot.is_real() {
             let departure =
                 Departure::new(self.name.as_bytes(), None, &self.slot.line, &description);

@@ -17,13 +17,10 @@ pub const DEPARTURES_MAX: usize = 500;
 const NAME_BYTES_MAX: usize = 128;
 const REASON_BYTES_MAX: usize = 320;
 
-/// How many of the newest refusals are searched for an identical one to merge with.
-const COMPARED_MAX: usize = 32;
-
 /// A client that left or was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Departure {
-    /// The wall-clock time of the event. For merged refusals, that of the latest one.
+    /// The wall-clock time of the event. For merged events, that of the latest one.
     pub time_ms: i64,
     /// The client's id, or empty if the client never sent one.
     pub client: String,
@@ -35,8 +32,7 @@ pub struct Departure {
     pub reason: String,
     /// Whether the client was never let in.
     pub is_refusal: bool,
-    /// How many identical refusals from one host were merged into this entry. It is 1 for a
-    /// departure.
+    /// How many identical events from one host were merged into this entry.
     pub count: u64,
 }
 
@@ -104,17 +100,10 @@ struct Lists {
 }
 
 impl Departures {
-    /// Adds an entry. If the list is full, the oldest entry of the more frequent kind is dropped.
-    pub fn note(&self, mut departure: Departure) {
-        let lists = &mut *lock(&self.0);
-        if departure.is_refusal {
-            let mut newest = lists.refused.iter().enumerate().rev().take(COMPARED_MAX);
-            let equal = newest.find(|(_, (_, earlier))| departure.repeats(earlier));
-            let earlier = equal.map(|(at, _)| at);
-            let earlier = earlier.and_then(|at| lists.refused.remove(at));
-            departure.count += earlier.map_or(0, |(_, earlier)| earlier.count);
-        }
-        lists.push(departure);
+    /// Adds an entry, or merges it with an identical one. If the list is full, the oldest entry of
+    /// the more frequent kind is dropped.
+    pub fn note(&self, departure: Departure) {
+        lock(&self.0).push(departure);
     }
 
     /// Returns all entries, newest first.
@@ -128,12 +117,17 @@ impl Departures {
 }
 
 impl Lists {
-    fn push(&mut self, departure: Departure) {
+    fn push(&mut self, mut departure: Departure) {
         self.last_number += 1;
-        match departure.is_refusal {
-            true => self.refused.push_back((self.last_number, departure)),
-            false => self.departed.push_back((self.last_number, departure)),
-        }
+        let list = if departure.is_refusal {
+            &mut self.refused
+        } else {
+            &mut self.departed
+        };
+        let equal = list.iter().rposition(|(_, it)| departure.repeats(it));
+        let earlier = equal.and_then(|at| list.remove(at));
+        departure.count += earlier.map_or(0, |(_, earlier)| earlier.count);
+        list.push_back((self.last_number, departure));
         if self.departed.len() + self.refused.len() > DEPARTURES_MAX {
             match self.refused.len() > self.departed.len() {
                 true => self.refused.pop_front(),
@@ -196,6 +190,16 @@ mod tests {
         let kept = departures.newest();
         let counts = Vec::from_iter(kept.iter().map(|it| (&*it.address, it.count)));
         assert_eq!(counts, [("[::1]:3", 3), ("[::2]:1", 1)]);
+    }
+
+    #[test]
+    fn many_twins_that_throw_each_other_out_are_one_entry_each() {
+        let departures = Departures::default();
+        for port in 0..1000 {
+            departures.note(client(port % 100, &format!("10.0.0.1:{port}")));
+        }
+        let counts = Vec::from_iter(departures.newest().iter().map(|it| it.count));
+        assert_eq!(counts, [10; 100]);
     }
 
     #[test]

@@ -251,6 +251,11 @@ impl Kafka {
         self.door.presence.list()
     }
 
+    /// Ends a period of the clients' [`door::rates`].
+    pub fn turn_rates(&self) {
+        self.door.presence.turn_rates();
+    }
+
     /// The connections that ended or were refused lately, the newest first.
     pub fn departures(&self) -> Vec<Departure> {
         self.door.departures.newest()

@@ -1,16 +1,17 @@
 //! The list of logged-in Kafka connections, which operators can query.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use door::accounts::{Throttled, Waits};
 use door::lock;
+use door::rates::{Noted, Rates};
 
 /// One connection of a Kafka client, which usually has two or three.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct KafkaClient {
     /// The client's `client.id`.
     pub id: String,
@@ -22,6 +23,8 @@ pub struct KafkaClient {
     pub connected_ms: u64,
     /// Records that the client produced.
     pub records_in: u64,
+    /// The recent rate of those records, over all connections with this id from this host.
+    pub in_per_s: f64,
     /// Records in the batches that the client fetched.
     pub records_out: u64,
     /// How long the connection has been throttled by its user's quota.
@@ -33,6 +36,7 @@ pub struct KafkaClient {
 pub(crate) struct Presence {
     entries: Mutex<HashMap<u64, Arc<Entry>>>,
     next: AtomicU64,
+    rates: Rates,
 }
 
 struct Entry {
@@ -41,8 +45,20 @@ struct Entry {
     address: SocketAddr,
     since: Instant,
     records_in: AtomicU64,
+    noted: Noted,
     records_out: AtomicU64,
     waits: Waits,
+}
+
+impl Entry {
+    /// Many clients keep the default id of their library, so the host tells them apart.
+    fn client(&self) -> (&str, IpAddr) {
+        (&self.id, self.address.ip())
+    }
+
+    fn note_in(&self, rates: &Rates) {
+        rates.note(self.client(), self.records_in.load(Relaxed), &self.noted);
+    }
 }
 
 /// A connection's entry in the list. Dropping it removes the entry.
@@ -61,6 +77,7 @@ impl Presence {
             address,
             since: Instant::now(),
             records_in: AtomicU64::new(0),
+            noted: Noted::default(),
             records_out: AtomicU64::new(0),
             waits: Waits::default(),
         });
@@ -73,8 +90,22 @@ impl Presence {
         }
     }
 
+    fn note_rates(&self) {
+        for entry in lock(&self.entries).values() {
+            entry.note_in(&self.rates);
+        }
+    }
+
+    /// Ends a period of the clients' rates.
+    pub fn turn_rates(&self) {
+        self.note_rates();
+        self.rates.turn(Instant::now());
+    }
+
     /// All connections, in no order.
     pub fn list(&self) -> Vec<KafkaClient> {
+        self.note_rates();
+        let now = Instant::now();
         let entries = Vec::from_iter(lock(&self.entries).values().cloned());
         let client = |entry: &Arc<Entry>| KafkaClient {
             id: entry.id.clone(),
@@ -82,6 +113,7 @@ impl Presence {
             address: entry.address,
             connected_ms: entry.since.elapsed().as_millis() as u64,
             records_in: entry.records_in.load(Relaxed),
+            in_per_s: self.rates.per_s(entry.client(), now),
             records_out: entry.records_out.load(Relaxed),
             throttled: entry.waits.get(),
         };
@@ -107,6 +139,7 @@ impl Listed {
 
 impl Drop for Listed {
     fn drop(&mut self) {
+        self.entry.note_in(&self.presence.rates);
         lock(&self.presence.entries).remove(&self.number);
     }
 }

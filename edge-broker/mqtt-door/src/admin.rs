@@ -8,16 +8,18 @@
 //! Lists are built on a thread for blocking work. Connections wait only for the pass over the
 //! table, and no more rows than were asked for are kept in memory.
 
+mod expired;
 mod import;
 mod top_n;
 
 use std::cmp::{Ordering, Reverse};
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use door::departures::Departure;
-use door::{background, filter_matches, stands_for, within};
+use door::{Pattern, background, filter_matches, stands_for, within};
 use edge_site::{LossCause, TopicError};
 
 pub use self::import::{StoredMessage, TakenOver};
@@ -41,7 +43,7 @@ pub enum ClientOrder {
     Id,
     /// The most recently connected clients first.
     Newest,
-    /// The clients that sent the most messages first.
+    /// The clients with the highest recent rate of messages first.
     In,
     /// The clients that received the most messages first.
     Out,
@@ -70,6 +72,14 @@ pub struct Concerned {
 const KICK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ClientOrder {
+    /// Orders two clients by their recent rates, which come before any other figure.
+    pub fn compare_rates(self, one_per_s: f64, other_per_s: f64) -> Ordering {
+        match self {
+            ClientOrder::In => other_per_s.total_cmp(&one_per_s),
+            _ => Ordering::Equal,
+        }
+    }
+
     fn compare(self, one: &ClientInfo, other: &ClientInfo) -> Ordering {
         let sort_key = |client: &ClientInfo| match self {
             ClientOrder::Id => Reverse(0),
@@ -78,21 +88,28 @@ impl ClientOrder {
             ClientOrder::Out => Reverse(client.messages_out),
             ClientOrder::Held => Reverse(client.held_bytes),
         };
-        let by_key = sort_key(one).cmp(&sort_key(other));
+        let by_rate = self.compare_rates(one.in_per_s, other.in_per_s);
+        let by_key = by_rate.then(sort_key(one).cmp(&sort_key(other)));
         by_key.then_with(|| one.client_id.cmp(&other.client_id))
     }
 }
 
 impl Broker {
-    /// Lists the connected clients whose ids match `pattern`, in which `*` stands for any text.
+    /// Lists the connected clients whose ids match `pattern`.
     pub async fn clients(
         &self,
-        pattern: &str,
+        pattern: Pattern,
         order: ClientOrder,
         count_max: usize,
     ) -> Listed<ClientInfo> {
-        let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
+        let hub = self.hub.clone();
         background::unblock(move || clients(&hub, &pattern, order, count_max)).await
+    }
+
+    /// Ends a period of the clients' [`door::rates`].
+    pub fn turn_rates(&self) {
+        self.hub.clients.note_rates();
+        self.hub.monitor.rates.turn(Instant::now());
     }
 
     /// The clients that left or were refused lately, the newest first.
@@ -102,8 +119,8 @@ impl Broker {
 
     /// Lists the persistent sessions whose client id or shared subscription filter matches
     /// `pattern`. The sessions with the most queued messages come first.
-    pub async fn sessions(&self, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
-        let (hub, pattern) = (self.hub.clone(), pattern.to_owned());
+    pub async fn sessions(&self, pattern: Pattern, count_max: usize) -> Listed<SessionInfo> {
+        let hub = self.hub.clone();
         background::unblock(move || sessions(&hub, &pattern, count_max)).await
     }
 
@@ -141,6 +158,37 @@ impl Broker {
     /// Retained messages that match an MQTT filter.
     pub async fn retained(&self, filter: &str, count_max: usize) -> Listed<RetainedInfo> {
         let (rows, total) = self.hub.retained.list(filter.as_bytes(), count_max).await;
+        Listed { total, rows }
+    }
+
+    /// Like `retained`, for a reader that may see only some topics. It returns the `rows` of that
+    /// list.
+    pub async fn retained_among(
+        &self,
+        filter: &str,
+        is_visible: &(dyn Fn(&[u8]) -> bool + Sync),
+        rows: Range<usize>,
+    ) -> Listed<RetainedInfo> {
+        let (retained, filter) = (&self.hub.retained, filter.as_bytes());
+        let moment = retained.now();
+        retained.caught_up(moment).await;
+        let (mut total, mut topics, mut after) = (0, Vec::new(), None);
+        loop {
+            let page = retained.index().page(filter, moment, after.as_ref(), &PAGE);
+            for (topic, _) in page.found.into_iter().filter(|it| is_visible(&it.0)) {
+                topics.extend(rows.contains(&total).then_some(topic));
+                total += 1;
+            }
+            after = page.rest_after;
+            if after.is_none() {
+                break;
+            }
+            smol::future::yield_now().await;
+        }
+        let (total, mut rows) = (total as u64, Vec::new());
+        for topic in topics {
+            rows.append(&mut retained.list(&topic, 1).await.0);
+        }
         Listed { total, rows }
     }
 
@@ -231,22 +279,25 @@ impl Broker {
 }
 
 /// Lists the connected clients whose ids match `pattern`.
-fn clients(hub: &Hub, pattern: &str, order: ClientOrder, count_max: usize) -> Listed<ClientInfo> {
-    let now_ms = hub.monitor.now_ms();
+fn clients(
+    hub: &Hub,
+    pattern: &Pattern,
+    order: ClientOrder,
+    count_max: usize,
+) -> Listed<ClientInfo> {
+    hub.clients.note_rates();
+    let now = Instant::now();
     let mut top = TopN::new(count_max, |one, other| order.compare(one, other))
         .sized_by(|one| one.client_id.len() + one.user.as_ref().map_or(0, String::len));
-    for client in hub
-        .clients
-        .select(|client_id| stands_for(pattern, client_id))
-    {
-        top.add(client.info(now_ms));
+    for client in hub.clients.select(|client_id| pattern.matches(client_id)) {
+        top.add(client.info(&hub.monitor, now));
     }
     top.listed()
 }
 
 /// Lists the matching persistent sessions, sorted by the number of queued messages and then by time
 /// offline, both descending.
-fn sessions(hub: &Hub, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
+fn sessions(hub: &Hub, pattern: &Pattern, count_max: usize) -> Listed<SessionInfo> {
     let away_ms = |session: &SessionInfo| match session.state {
         SessionState::Away { away_ms, .. } => away_ms,
         _ => 0,
@@ -260,11 +311,13 @@ fn sessions(hub: &Hub, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
     .sized_by(|one| one.client_id.len());
     let found = hub
         .sessions
-        .select(|client_id| stands_for(pattern, name_of(client_id)));
-    for session in found {
-        top.add(hub.sessions.info(&session));
+        .select(|client_id| pattern.matches(name_of(client_id)));
+    for session in &found {
+        top.add(hub.sessions.info(session));
     }
-    top.listed()
+    let mut listed = top.listed();
+    smol::block_on(expired::count(hub, &found, &mut listed.rows));
+    listed
 }
 
 /// The display name of a session: its client id, or the filter in the case of a shared

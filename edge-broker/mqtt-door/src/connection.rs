@@ -259,6 +259,7 @@ impl<S: Transport> Connection<S> {
     fn introduce(&self) {
         // A resumed session reuses its mailbox, which still has the metrics of earlier connections.
         self.mailbox.metrics.received.set(0);
+        self.mailbox.metrics.noted.clear();
         self.mailbox.metrics.sent.set(0);
         self.mailbox.metrics.waits.clear();
         if let Some(registered) = &self.registered {

@@ -40,6 +40,7 @@ use smol::channel::Sender;
 
 pub(crate) use self::claims::{Claims, ClientLock};
 pub(crate) use self::handover::Fetched;
+pub(crate) use self::listing::Found as ListedSession;
 pub use self::listing::{SessionInfo, SessionState};
 pub(crate) use self::replica::{Basis, Logged, OpenClaim, View};
 pub(crate) use self::unread::EndedFilters;

@@ -608,7 +608,11 @@ impl Receiver {
     /// Builds a delivery at the lower of the published and the subscribed QoS. The retain flag is
     /// cleared unless the subscription has Retain As Published.
     #[inline]
-    fn delivery(&self, message: &Arc<Message>, position: Option<LogPosition>) -> Delivery {
+    pub(crate) fn delivery(
+        &self,
+        message: &Arc<Message>,
+        position: Option<LogPosition>,
+    ) -> Delivery {
         Delivery {
             message: message.clone(),
             qos: self.qos.min(message.publish.qos),

@@ -26,7 +26,7 @@ pub struct ClientsArgs {
     /// Client ids; * matches any text, e.g. 'press-*'
     #[arg(default_value = "*")]
     pub pattern: String,
-    /// Sort by id, newest (connection), in or out (most messages), or held (most bytes)
+    /// Sort by id, newest (connection), in (highest rate), out (most messages) or held (most bytes)
     #[arg(long, value_name = "COLUMN", default_value_t)]
     pub sort: ClientOrder,
     /// Also list Kafka clients, and devices with firmware-client

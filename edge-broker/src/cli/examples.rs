@@ -225,15 +225,16 @@ are, also while the log is being opened, and 1 if the gateway is gone or has hun
 pub const CLIENTS: &str = "\
 How to read it:
   FILTERS     topic filters that the client subscribed to
+  IN/s        messages a second from it in the last 5 to 10 seconds, also across reconnects
   IN, OUT     messages that it has sent and received since it connected
   IN FLIGHT   QoS 1 and 2 messages in flight, in both directions
   BUFFER      bytes that the gateway buffers for it, which grow if it does not read
 
 Examples:
   edge-broker clients 'press-*'
-  edge-broker clients --sort in -n 10                   # the ten that send the most messages
+  edge-broker clients --sort in -n 10                   # the ten that send the most right now
   edge-broker clients --all                             # with Kafka clients and devices
-  edge-broker clients --gone '10.0.0.7:*'               # by client id, user or address";
+  edge-broker clients --gone '10.0.0.7:*'               # by client id, user, address or reason";
 
 /// `edge-broker sessions --help`.
 pub const SESSIONS: &str = "\
@@ -242,6 +243,7 @@ reconnects. The sessions with the longest queues are listed first.
 
 How to read it:
   WAITING     messages queued for the client; 12+ means that the gateway is still counting
+  EXPIRED     further messages, which have expired and will be dropped; 12+ means at least 12
   ENDS IN     time until the session expires, unless its client reconnects
   $share/…    a shared subscription: each message goes to one of its clients
 

@@ -11,7 +11,7 @@ use admin::report::Report;
 use door::accounts::Throttled;
 use host::failure::Failure;
 use host::table::{Table, cell, counted};
-use host::units::{show_age, show_bytes, show_count, show_time};
+use host::units::{short, show_age, show_bytes, show_count, show_time};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -136,6 +136,7 @@ fn clients_table(clients: &[Client]) -> Table<'_, Client> {
             seconds => format!("{seconds} s"),
         })
         .right("FILTERS", |one| show_count(one.subscriptions))
+        .right("IN/s", |one| show_rate(one.in_per_s))
         .right("IN", |one| show_count(one.messages_in))
         .right("OUT", |one| show_count(one.messages_out))
         .right("IN FLIGHT", |one| show_count(one.under_way))
@@ -149,12 +150,17 @@ fn all_clients_table(clients: &[Connected]) -> Table<'_, Connected> {
         .left("ADDRESS", |one| cell(&one.address))
         .left("PROTOCOL", |one| &one.protocol)
         .right("CONNECTED", |one| show_age(one.connected_ms))
+        .right("IN/s", |one| show_rate(one.in_per_s))
         .right("IN", |one| show_count(one.messages_in))
         .right("OUT", |one| show_count(one.messages_out))
         .right("BUFFER", |one| {
             one.held_bytes.map_or("-".into(), show_bytes)
         })
         .left_if_any("THROTTLED", |one| throttled(one.throttled))
+}
+
+fn show_rate(per_s: f64) -> String {
+    short((per_s * 10.0).round() / 10.0)
 }
 
 /// Formats a client's throttling, such as `now, 3 min in all`. The result is empty if it was never
@@ -175,12 +181,12 @@ fn gone_table(clients: &[Gone]) -> Table<'_, Gone> {
         .left("CLIENT", |one| who(&one.client, one.user.as_deref()))
         .left("ADDRESS", |one| cell(&one.address))
         .left("REASON", |one| {
-            let event = match (one.refused, one.count) {
-                (false, _) => "left".to_owned(),
-                (true, 1) => "refused".to_owned(),
-                (true, count) => format!("refused {} times", show_count(count)),
+            let event = if one.refused { "refused" } else { "left" };
+            let times = match one.count {
+                1 => String::new(),
+                count => format!(" {} times", show_count(count)),
             };
-            format!("{event}: {}", door::escape(&one.reason))
+            format!("{event}{times}: {}", door::escape(&one.reason))
         })
 }
 
@@ -198,7 +204,15 @@ fn sessions_table(sessions: &[Session]) -> Table<'_, Session> {
         .left("CLIENT", |one| cell(&one.client))
         .right("WAITING", |one| {
             let more = if one.more_may_wait { "+" } else { "" };
-            format!("{}{more}", show_count(one.waiting))
+            let deliverable = one.waiting.saturating_sub(one.expired);
+            format!("{}{more}", show_count(deliverable))
+        })
+        .left_if_any("EXPIRED", |one| {
+            match (one.expired, one.more_may_have_expired) {
+                (0, false) => String::new(),
+                (count, false) => show_count(count),
+                (count, true) => format!("{}+", show_count(count)),
+            }
         })
         .right("FILTERS", |one| show_count(one.subscriptions))
         .left("STATE", |one| state(&one.state))
@@ -313,6 +327,8 @@ mod tests {
             subscriptions: 2,
             waiting: 1_310,
             more_may_wait,
+            expired: 0,
+            more_may_have_expired: false,
         };
         let away = |ends_in_ms| SessionState::Away {
             away_ms: 11_520_000,

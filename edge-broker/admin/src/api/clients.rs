@@ -1,5 +1,6 @@
 //! Requests and responses for listing and managing clients, sessions and retained messages.
 
+use door::Pattern;
 use door::accounts::Throttled;
 use mqtt_door::ClientOrder;
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,20 @@ pub struct ListRequest {
     /// When listing subscriptions, return only those that match this MQTT topic.
     #[serde(default)]
     pub topic: Option<String>,
+    /// Whether the ids of clients and sessions match in upper and lower case alike.
+    #[serde(default)]
+    pub ignores_case: bool,
+}
+
+impl ListRequest {
+    /// The pattern, ready to match.
+    pub(crate) fn matcher(&self) -> Pattern {
+        if self.ignores_case {
+            Pattern::ignoring_case(&self.pattern)
+        } else {
+            Pattern::exact(&self.pattern)
+        }
+    }
 }
 
 /// The first items of a list.
@@ -31,7 +46,7 @@ pub struct List<T> {
 }
 
 /// A connected MQTT client.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Client {
     /// The client id.
     pub client: String,
@@ -50,6 +65,9 @@ pub struct Client {
     pub subscriptions: u64,
     /// The number of messages received from the client on this connection.
     pub messages_in: u64,
+    /// The recent rate of messages from the client, also over its earlier connections.
+    #[serde(default)]
+    pub in_per_s: f64,
     /// The number of messages sent to the client.
     pub messages_out: u64,
     /// The number of unacknowledged messages, in both directions.
@@ -76,7 +94,7 @@ settings::choice! {
 }
 
 /// A connected client of any door. A Kafka client is listed once for each connection.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Connected {
     /// The door that the client uses.
     pub door: ClientKind,
@@ -92,6 +110,9 @@ pub struct Connected {
     pub connected_ms: u64,
     /// The number of messages received from the client on this connection.
     pub messages_in: u64,
+    /// The recent rate of messages from the client, also over its earlier connections.
+    #[serde(default)]
+    pub in_per_s: f64,
     /// The number of messages sent to the client.
     pub messages_out: u64,
     /// The bytes that the gateway buffers for the client. MQTT only.
@@ -106,7 +127,7 @@ pub struct Connected {
 /// A client that left or was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gone {
-    /// The wall-clock time of the event. For repeated refusals, the time of the last one.
+    /// The wall-clock time of the event. For repeated events, the time of the last one.
     pub time_ms: i64,
     /// The door that the client used.
     pub door: ClientKind,
@@ -118,7 +139,7 @@ pub struct Gone {
     pub address: String,
     /// Whether the connection was refused.
     pub refused: bool,
-    /// The number of identical refusals of one host that this entry represents. Otherwise 1.
+    /// The number of identical events of one host that this entry represents.
     pub count: u64,
     /// The human-readable reason.
     pub reason: String,
@@ -138,6 +159,13 @@ pub struct Session {
     pub waiting: u64,
     /// Whether `waiting` is only a lower bound.
     pub more_may_wait: bool,
+    /// How many of the `waiting` messages have expired while the client is away. It will not get
+    /// them.
+    #[serde(default)]
+    pub expired: u64,
+    /// Whether `expired` is only a lower bound.
+    #[serde(default)]
+    pub more_may_have_expired: bool,
 }
 
 /// The connection state of a session.

@@ -3,7 +3,7 @@
 use door::accounts::Throttled;
 use mqtt_door::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
 
-pub use super::connections::{all, gone};
+pub use super::connections::{all, gone, turn_rates};
 use super::refuse_topic;
 use crate::App;
 use crate::api::{
@@ -15,11 +15,11 @@ use crate::record::Blob;
 
 /// The maximum number of items in a list. A client id can take up to 1 kB, and a filter up to 64
 /// kB.
-pub(super) const ITEMS_MAX: usize = 10_000;
+pub const ITEMS_MAX: usize = 10_000;
 
 /// Clients that are connected.
 pub async fn clients(app: &App, request: ListRequest) -> List<Client> {
-    let (pattern, count_max) = (&request.pattern, request.count_max.min(ITEMS_MAX));
+    let (pattern, count_max) = (request.matcher(), request.count_max.min(ITEMS_MAX));
     let listed = app.broker.clients(pattern, request.order, count_max).await;
     let mut clients: List<Client> = list(listed);
     for one in &mut clients.items {
@@ -31,7 +31,7 @@ pub async fn clients(app: &App, request: ListRequest) -> List<Client> {
 /// Persistent sessions.
 pub async fn sessions(app: &App, request: ListRequest) -> List<Session> {
     let count_max = request.count_max.min(ITEMS_MAX);
-    list(app.broker.sessions(&request.pattern, count_max).await)
+    list(app.broker.sessions(request.matcher(), count_max).await)
 }
 
 /// Subscriptions of all clients.
@@ -83,7 +83,8 @@ pub async fn kick(app: &App, request: Kick) -> Result<Kicked, Refused> {
     })
 }
 
-fn list<I, T: From<I>>(listed: Listed<I>) -> List<T> {
+/// Converts a door's list into that of the API.
+pub fn list<I, T: From<I>>(listed: Listed<I>) -> List<T> {
     List {
         total: listed.total,
         items: listed.rows.into_iter().map(T::from).collect(),
@@ -101,6 +102,7 @@ impl From<ClientInfo> for Client {
             keep_alive_s: info.keep_alive_s,
             subscriptions: info.subscriptions,
             messages_in: info.messages_in,
+            in_per_s: info.in_per_s,
             messages_out: info.messages_out,
             under_way: info.under_way,
             held_bytes: info.held_bytes,
@@ -134,6 +136,8 @@ impl From<SessionInfo> for Session {
             subscriptions: info.subscriptions,
             waiting: info.waiting,
             more_may_wait: info.more_may_wait,
+            expired: info.expired,
+            more_may_have_expired: info.more_may_have_expired,
         }
     }
 }

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use device_door::ConnectedDevice;
 use door::accounts::Throttled;
+use door::background;
 use door::departures::{Departure, keep_newest};
-use door::{background, stands_for};
 use kafka_door::KafkaClient;
 use mqtt_door::{ClientInfo, ClientOrder};
 
@@ -15,14 +15,15 @@ use crate::api::{ClientKind, Connected, Gone, List, ListRequest};
 
 /// Lists the connected clients whose ids match the pattern.
 pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
-    let (pattern, count_max) = (&request.pattern, request.count_max.min(ITEMS_MAX));
-    let mqtt = app.broker.clients(pattern, request.order, count_max).await;
+    let (pattern, count_max) = (request.matcher(), request.count_max.min(ITEMS_MAX));
+    let order = request.order;
+    let mqtt = app.broker.clients(pattern.clone(), order, count_max).await;
     let (kafka, devices) = (app.kafka.clients(), app.devices.connected());
     let broker = app.broker.clone();
     background::unblock(move || {
         let kafka = kafka.into_iter().map(Connected::from);
         let others = kafka.chain(devices.into_iter().map(Connected::from));
-        let is_match = |one: &Connected| stands_for(&request.pattern, one.client.as_bytes());
+        let is_match = |one: &Connected| pattern.matches(one.client.as_bytes());
         let mut items = Vec::from_iter(others.filter(is_match));
         let total = items.len() as u64 + mqtt.total;
         items.extend(mqtt.rows.into_iter().map(|info| Connected {
@@ -30,7 +31,8 @@ pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
             ..info.into()
         }));
         items.sort_by(|one, other| {
-            sort_key(request.order, one).cmp(&sort_key(request.order, other))
+            let by_rate = order.compare_rates(one.in_per_s, other.in_per_s);
+            by_rate.then(sort_key(order, one).cmp(&sort_key(order, other)))
         });
         items.truncate(count_max);
         List { total, items }
@@ -39,16 +41,20 @@ pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
 }
 
 /// Lists the clients that disconnected or were refused, newest first. Some have no id, so the
-/// pattern is also matched against the user and the address.
+/// pattern is also matched against the user, the address and the reason, and against the word
+/// `refused` or `left`.
 pub fn gone(app: &App, request: &ListRequest) -> List<Gone> {
     let doors = [
         (ClientKind::Mqtt, app.broker.departures()),
         (ClientKind::Kafka, app.kafka.departures()),
         (ClientKind::Device, app.devices.departures()),
     ];
+    let pattern = request.matcher();
     let is_match = |one: &Departure| {
-        let mut texts = [&one.client, &one.address].into_iter().chain(&one.user);
-        texts.any(|text| stands_for(&request.pattern, text.as_bytes()))
+        let event = if one.is_refusal { "refused" } else { "left" };
+        let texts = [&*one.client, &one.address, &one.reason, event];
+        let mut texts = texts.into_iter().chain(one.user.as_deref());
+        texts.any(|text| pattern.matches(text.as_bytes()))
     };
     let mut items = Vec::new();
     for (door, departures) in doors {
@@ -64,6 +70,13 @@ pub fn gone(app: &App, request: &ListRequest) -> List<Gone> {
     let total = items.len() as u64;
     items.truncate(request.count_max);
     List { total, items }
+}
+
+/// Ends a period of the clients' recent rates, at every door.
+pub fn turn_rates(app: &App) {
+    app.broker.turn_rates();
+    app.kafka.turn_rates();
+    app.devices.turn_rates();
 }
 
 /// The sort key of a client. It gives the same order as in the list of MQTT clients.
@@ -101,6 +114,7 @@ impl From<ClientInfo> for Connected {
             protocol: format!("MQTT {}", info.mqtt_version),
             connected_ms: info.connected_ms,
             messages_in: info.messages_in,
+            in_per_s: info.in_per_s,
             messages_out: info.messages_out,
             held_bytes: Some(info.held_bytes),
             subscriptions: Some(info.subscriptions),
@@ -119,6 +133,7 @@ impl From<KafkaClient> for Connected {
             protocol: "Kafka".to_owned(),
             connected_ms: client.connected_ms,
             messages_in: client.records_in,
+            in_per_s: client.in_per_s,
             messages_out: client.records_out,
             throttled: client.throttled,
             held_bytes: None,
@@ -137,6 +152,7 @@ impl From<ConnectedDevice> for Connected {
             protocol: "device".to_owned(),
             connected_ms: device.connected_ms,
             messages_in: device.messages_in,
+            in_per_s: device.in_per_s,
             messages_out: device.messages_out,
             throttled: Throttled::default(),
             held_bytes: None,

@@ -21,7 +21,8 @@ use crate::rule_reasons::rule_reasons;
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub struct PageRequest {
-    /// A substring of the name, or a pattern with `*`. For retained messages it is an MQTT filter.
+    /// A substring of the name, or a pattern with `*`. Its case and the spaces around it do not
+    /// matter. For retained messages it is an MQTT filter.
     /// For the details of one client or topic, it is the exact name.
     pub filter: String,
     pub sort: String,
@@ -31,9 +32,11 @@ pub struct PageRequest {
 
 impl PageRequest {
     fn pattern(&self) -> String {
-        match self.filter.contains('*') {
-            true => self.filter.clone(),
-            false => format!("*{}*", self.filter),
+        let filter = self.filter.trim();
+        if filter.contains('*') {
+            filter.to_owned()
+        } else {
+            format!("*{filter}*")
         }
     }
 
@@ -44,6 +47,7 @@ impl PageRequest {
             count_max: self.skip.saturating_add(ROWS_MAX),
             order: self.sort.parse().unwrap_or_default(),
             topic: None,
+            ignores_case: true,
         }
     }
 
@@ -55,8 +59,8 @@ impl PageRequest {
 
     /// Filters `rows` by name, and extracts the requested page.
     fn filtered_page<T: Serialize>(&self, mut rows: Vec<T>, name: impl Fn(&T) -> &str) -> Value {
-        let pattern = self.pattern().to_lowercase();
-        rows.retain(|row| door::stands_for(&pattern, name(row).to_lowercase().as_bytes()));
+        let pattern = self.as_list().matcher();
+        rows.retain(|row| pattern.matches(name(row).as_bytes()));
         self.paginate(&List {
             total: rows.len() as u64,
             items: rows,
@@ -114,10 +118,16 @@ pub fn overview(report: &Report) -> Value {
     short["totals"] = json!({
         "in_per_s": in_per_s,
         "topics": topics,
+        "has_messages": report.topics.iter().any(has_messages),
         "alarms": report.alarms.len(),
         "ledger_entries": report.ledger.entries.len(),
     });
     short
+}
+
+/// Whether a client has ever stored a message in a topic.
+fn has_messages(topic: &Topic) -> bool {
+    !edge_site::is_internal(&topic.name) && topic.partitions.iter().any(|it| it.end > 0)
 }
 
 /// Lists the topics. Unless a sort column is chosen, parked topics come first and internal topics
@@ -190,10 +200,10 @@ async fn topic(app: &App, name: &str) -> Result<Value, Refused> {
 /// Lists the Kafka consumer groups by name. Lag is computed only for the groups on the requested
 /// page.
 async fn consumers(app: &App, query: &PageRequest) -> Result<Value, Refused> {
-    let (pattern, skip) = (query.pattern(), query.skip);
+    let (pattern, skip) = (query.as_list().matcher(), query.skip);
     let page = move |state: &State| {
         let groups = state.coordinated.groups.iter();
-        let groups = groups.filter(|(id, _)| door::stands_for(&pattern, id.as_bytes()));
+        let groups = groups.filter(|(id, _)| pattern.matches(id.as_bytes()));
         let items = groups.clone().skip(skip).take(ROWS_MAX);
         let items = Vec::from_iter(items.map(|(id, group)| consumer(state, id, group)));
         json!({ "total": groups.count(), "items": items })

@@ -26,6 +26,8 @@ impl<S: Transport> Connection<S> {
         // Refusals have not been logged yet if no packet followed the CONNECT.
         self.log_refusals();
         self.log_close(&close);
+        let (client_id, rates) = (self.protocol.client_id(), &self.hub.monitor.rates);
+        self.mailbox.metrics.note_rate(client_id, rates);
         if let Some(online) = &mut self.online {
             online.reason = offline_reason(&close);
         }

@@ -6,6 +6,7 @@ use std::time::Instant;
 use door::departures::Departures;
 use door::limits::{Penalties, SaidLately};
 use door::lock;
+use door::rates::Rates;
 
 use super::Counters;
 use crate::config::BrokerConfig;
@@ -14,6 +15,7 @@ use crate::config::BrokerConfig;
 pub(crate) struct Monitor {
     pub(crate) counters: Counters,
     pub(crate) departures: Departures,
+    pub(crate) rates: Rates,
     penalties: Mutex<Penalties>,
     log_throttle: Mutex<SaidLately>,
     started: Instant,
@@ -24,6 +26,7 @@ impl Monitor {
         Monitor {
             counters: Counters::default(),
             departures: Departures::default(),
+            rates: Rates::default(),
             penalties: Mutex::new(Penalties::new(config.mqtt.hold_s_max * 1000)),
             log_throttle: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
             started: Instant::now(),

@@ -1,11 +1,13 @@
 //! Lists the persistent sessions for `admin`.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use door::lock;
 
 use super::{Away, SessionStore, string};
+use crate::position::progress::Progress;
 use crate::protocol::Subscription;
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::filter_of;
@@ -23,6 +25,11 @@ pub struct SessionInfo {
     pub waiting: u64,
     /// Whether `waiting` is only a lower bound, because the backlog has not been fully counted.
     pub more_may_wait: bool,
+    /// How many of the queued messages of an absent client have expired. They are dropped when it
+    /// returns.
+    pub expired: u64,
+    /// Whether `expired` is only a lower bound, because a long backlog was not read to its end.
+    pub more_may_have_expired: bool,
 }
 
 /// Whether the client or clients of a session are connected.
@@ -49,9 +56,16 @@ pub enum SessionState {
 /// A snapshot of a session's entry in the table.
 pub(crate) struct Found {
     client_id: Bytes,
-    mailbox: Arc<Mailbox>,
+    pub(crate) mailbox: Arc<Mailbox>,
     /// The state and the number of subscriptions, if the client is offline.
     away: Option<(SessionState, usize)>,
+}
+
+impl Found {
+    /// The name under which the session is listed.
+    pub(crate) fn name(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(filter_of(&self.client_id).unwrap_or(&self.client_id))
+    }
 }
 
 impl Away {
@@ -106,14 +120,28 @@ impl SessionStore {
             }
             None => found.away.unwrap_or_else(connected),
         };
-        let name = filter.unwrap_or(&found.client_id);
         SessionInfo {
-            client_id: String::from_utf8_lossy(name).into_owned(),
+            client_id: found.name().into_owned(),
             state,
             subscriptions: subscriptions as u64,
             waiting: group.map_or_else(|| mailbox.waiting(), |group| group.waiting()),
             more_may_wait: mailbox.may_have_more(),
+            expired: 0,
+            more_may_have_expired: false,
         }
+    }
+
+    /// Which messages an absent client, or a group without a connected member, has received.
+    pub(crate) fn progress_while_away(&self, found: &Found) -> Option<Progress> {
+        if !found.mailbox.is_away() {
+            return None;
+        }
+        if let Some(group) = self.group_named(&found.client_id) {
+            return Some(group.progress());
+        }
+        let known = lock(&self.known);
+        let away = known.get(&found.client_id)?.away.as_ref()?;
+        Some(away.session.outbox.progress())
     }
 
     /// The filter and the backlog of each group that this gateway lists.

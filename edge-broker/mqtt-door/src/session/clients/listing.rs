@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use door::accounts::Throttled;
@@ -9,10 +10,11 @@ use door::lock;
 
 use super::{Clients, Registered, Signal};
 use crate::codec::packet::Version;
+use crate::metrics::Monitor;
 use crate::subscription::mailbox::Mailbox;
 
 /// A client that is connected.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ClientInfo {
     /// The client's id.
     pub client_id: String,
@@ -30,6 +32,8 @@ pub struct ClientInfo {
     pub subscriptions: u64,
     /// The number of messages received from the client on this connection.
     pub messages_in: u64,
+    /// The recent rate of messages from this client id, also over earlier connections.
+    pub in_per_s: f64,
     /// The number of messages sent to the client on this connection.
     pub messages_out: u64,
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
@@ -79,6 +83,16 @@ impl Clients {
         mailbox.map_or_else(Throttled::default, |it| it.metrics.waits.get())
     }
 
+    /// Brings the rates of the connected clients up to date.
+    pub(crate) fn note_rates(&self) {
+        for (client_id, client) in lock(&self.connected).iter() {
+            // Until a connection has its details, the metrics are those of the one before.
+            if let Some(mailbox) = client.details.as_ref().and(client.mailbox.as_ref()) {
+                mailbox.metrics.note_rate(client_id, &self.monitor.rates);
+            }
+        }
+    }
+
     /// Returns the clients whose ids match. Their statistics are computed later, outside the lock.
     pub(crate) fn select(&self, wanted: impl Fn(&[u8]) -> bool) -> Vec<Found> {
         let clients = lock(&self.connected);
@@ -117,7 +131,7 @@ impl Clients {
 
 impl Found {
     /// Returns the client's details and current statistics.
-    pub(crate) fn info(&self, now_ms: u64) -> ClientInfo {
+    pub(crate) fn info(&self, monitor: &Monitor, now: Instant) -> ClientInfo {
         let (details, metrics) = (&self.details, &self.mailbox.metrics);
         ClientInfo {
             client_id: String::from_utf8_lossy(&self.client_id).into_owned(),
@@ -128,10 +142,11 @@ impl Found {
                 Version::V5 => "5",
             },
             user: details.user.as_deref().map(str::to_owned),
-            connected_ms: now_ms.saturating_sub(details.since_ms),
+            connected_ms: monitor.now_ms().saturating_sub(details.since_ms),
             keep_alive_s: details.keep_alive_s,
             subscriptions: metrics.subscriptions.get(),
             messages_in: metrics.received.get(),
+            in_per_s: monitor.rates.per_s(&self.client_id[..], now),
             messages_out: metrics.sent.get(),
             under_way: metrics.in_flight.get(),
             held_bytes: self.mailbox.held_bytes() as u64,

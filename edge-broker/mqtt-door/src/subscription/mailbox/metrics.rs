@@ -5,12 +5,15 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use door::accounts::Waits;
+use door::rates::{Noted, Rates};
 
 /// The metrics that a connection reports.
 #[derive(Debug, Default)]
 pub(crate) struct ClientMetrics {
     /// Messages that the client sent since it connected.
     pub(crate) received: Gauge,
+    /// The part of `received` that counts towards the client's rate so far.
+    pub(crate) noted: Noted,
     /// Messages sent to the client.
     pub(crate) sent: Gauge,
     /// The number of filters that the client subscribes to.
@@ -21,6 +24,13 @@ pub(crate) struct ClientMetrics {
     pub(crate) unsent_payload_bytes: Gauge,
     /// The time for which a quota or a rate limit has delayed the client.
     pub(crate) waits: Waits,
+}
+
+impl ClientMetrics {
+    /// Adds the newly received messages to the client's rate.
+    pub(crate) fn note_rate(&self, client_id: &[u8], rates: &Rates) {
+        rates.note(client_id, self.received.get(), &self.noted);
+    }
 }
 
 /// A number that one task writes and others read.
