@@ -3,14 +3,18 @@
 pub mod browser;
 mod chart;
 mod explorer;
+mod finding;
 mod port;
+mod present;
 mod readers;
 mod rights;
 mod search;
 mod site;
+mod watching;
 
 use serde_json::{Value, json};
 use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::Hello;
 use test_support::page::Tab;
 
 #[allow(unused_imports)]
@@ -20,6 +24,14 @@ const ACTIONS: &str = "[admin]\nactions = true";
 
 fn with_actions() -> Gateway {
     Setup::fresh().local_anonymous().config(ACTIONS).start()
+}
+
+/// A client without a keep-alive, which stays however long a browser takes.
+fn patient(id: &str) -> Hello {
+    Hello {
+        keep_alive_s: 0,
+        ..Hello::v3(id)
+    }
 }
 
 pub fn link(gateway: &Gateway) -> String {

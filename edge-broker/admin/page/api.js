@@ -10,6 +10,8 @@ export class Refusal extends Error {
 		super(message)
 		this.fix = fix
 		this.status = status
+		/** A button that a dialog offers in place of its own. @type {[string, () => Promise<void>] | null} */
+		this.remedy = null
 	}
 
 	/** @param {unknown} error */
@@ -38,11 +40,25 @@ function noAnswer() {
 	throw new Refusal('the gateway does not answer')
 }
 
+/** The origin of each answer. @type {WeakMap<object, Receipt>} */
+export const receipts = new WeakMap()
+
 /** @template {keyof Routes} R @param {R} route @param {object} request @returns {Promise<Routes[R]>} */
 export async function ask(route, request = {}) {
+	const { visit } = shared
 	const response = await post(route, request, route === 'status' ? 6000 : 30_000)
-	return response.json().catch(noAnswer)
+	const answer = await response.json().catch(noAnswer)
+	shared.run = response.headers.get('x-edge-run')
+	receipts.set(answer, { run: shared.run, visit, made_ms: Date.now() - (answer.age_ms ?? 0) })
+	return answer
 }
+
+/** A browser never fetches a module again that has failed, so the frame then loads the page anew. @param {string} name */
+export const fetchModule = name =>
+	import(`./${name}.js`).catch(() => {
+		shared.lacksModule = true
+		throw new Refusal('this page could not be fetched', ['it loads by itself when the gateway answers'])
+	})
 
 /** Megabytes can take minutes on a slow link. @param {string} route @param {object} request */
 export async function askBytes(route, request) {
@@ -64,6 +80,13 @@ export const shared = {
 	status: /** @type {Status} */ ({}),
 	/** @type {Login} */
 	login: { logged_in: false, user: null, levels: [], actions: false, takes_passwords: true },
+	/** @type {Terminal | null} */
+	terminal: null,
+	/** The gateway's process, as the newest answer names it. @type {string | null} */
+	run: null,
+	/** Counts how often another page or tab was opened. */
+	visit: 0,
+	lacksModule: false,
 	/** The part of the address after `#`, as in `#clients/away?filter=press`. */
 	fragment: { page: '', tab: '', query: new URLSearchParams() },
 	/** Draws the page again from what is known. */
@@ -74,6 +97,9 @@ export const shared = {
 
 /** The time since a moment of the gateway's clock, which may differ from the browser's. @param {number} ms */
 export const since = ms => shared.status.time_ms - ms
+
+/** A command line that reaches this gateway. @param {string} words */
+export const commandLine = words => `edge-broker ${words}${shared.terminal?.flags ?? ''}`
 
 /** @param {string} path @param {Texts} query */
 export function link(path, query = {}) {

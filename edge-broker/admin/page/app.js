@@ -1,15 +1,20 @@
 // The frame of all pages: navigation, the verdict, the login, and the poll every two seconds.
 
-import { Refusal, ask, forgetToken, hasToken, logIn, shared } from './api.js'
+import { Refusal, ask, commandLine, fetchModule, forgetToken, hasToken, logIn, shared } from './api.js'
 import { byId, h, render, submitted } from './dom.js'
 import { age, quoted } from './format.js'
 import * as overview from './overview.js'
 import { button, capital, field, icon, loading, problem, prose } from './parts.js'
+import { isOld, judge } from './present.js'
 
 const POLL_MS = 2000
 
 /** Tells the next load of the page that the login has ended by itself. */
 const ENDED = `ended ${location.pathname}`
+
+/** The time at which the page last loaded itself for a missing script. It waits before it does so again. */
+const RELOADED = `reloaded ${location.pathname}`
+const RELOAD_PAUSE_MS = 15_000
 
 /** The level that each page needs. @type {Map<string, Level | null>} */
 const PAGES = new Map([
@@ -41,7 +46,8 @@ let loginRefusal =
 sessionStorage.removeItem(ENDED)
 let isLoggingIn = false
 let isDiscarded = false
-let answeredAt = 0
+/** The last answer to a poll. @type {Routes['status'] | null} */
+let answered = null
 let [timer, turn] = [0, 0]
 
 /** @param {string} page */
@@ -62,10 +68,22 @@ function discard(fragment) {
 	location.reload()
 }
 
-/** The address loses its filters and search words, which belong to the login. */
+/** The address without its filters and search words, which belong to the login. */
+function place() {
+	const { page, tab } = shared.fragment
+	return tab ? `${page}/${tab}` : page
+}
+
 function endLogin() {
 	forgetToken()
-	discard(shared.fragment.page)
+	discard(place())
+}
+
+/** Whether it is time to fetch a missing script by loading the page again. */
+function mayReload() {
+	if (!shared.lacksModule || Math.abs(Date.now() - Number(sessionStorage.getItem(RELOADED))) < RELOAD_PAUSE_MS) return false
+	sessionStorage.setItem(RELOADED, String(Date.now()))
+	return true
 }
 
 async function poll() {
@@ -76,15 +94,16 @@ async function poll() {
 	failure = answer instanceof Refusal ? answer : null
 	if (!(answer instanceof Refusal)) {
 		// A new version brings new scripts.
-		if (answeredAt && answer.status.version !== shared.status.version) return location.reload()
+		if (answered && answer.status.version !== shared.status.version) return location.reload()
 		if (!answer.login.logged_in && !isLoggingIn && hasToken()) {
 			sessionStorage.setItem(ENDED, '')
 			return endLogin()
 		}
 		const isLost = (/** @type {Level} */ level) => !answer.login.levels.includes(level)
-		if (!isLoggingIn && shared.login.levels.some(isLost)) return discard(shared.fragment.page)
+		if (!isLoggingIn && shared.login.levels.some(isLost)) return discard(place())
+		if (mayReload()) return location.reload()
 		Object.assign(shared, answer)
-		answeredAt = Date.now()
+		answered = answer
 		loadPage()
 	}
 	timer = setTimeout(() => document.hidden || poll(), POLL_MS)
@@ -97,12 +116,11 @@ async function loadPage() {
 	busy.add(page)
 	const fragment = shared.fragment
 	try {
-		if (!loaded.has(page)) loaded.set(page, (await import(`./${page}.js`)).default)
+		if (!loaded.has(page)) loaded.set(page, (await fetchModule(page)).default)
 		await loaded.get(page)?.load()
 	} catch (error) {
-		// A browser never fetches a module again that has failed.
 		if (loaded.has(page)) throw error
-		const view = () => problem(new Refusal('this page could not be fetched', ['reload it in the browser']))
+		const view = () => problem(Refusal.of(error))
 		loaded.set(page, { load: async () => {}, view, command: () => '' })
 	} finally {
 		busy.delete(page)
@@ -118,9 +136,9 @@ async function enter(proof) {
 	loginRefusal = (await logIn(proof).catch(Refusal.of)) ?? null
 	const page = shared.fragment.page
 	// A page that is opened with a ticket holds nothing yet.
-	if (!loginRefusal && answeredAt) {
+	if (!loginRefusal && answered) {
 		// A link that was opened before the login still leads to its target.
-		const target = shared.login.logged_in ? page : location.hash.slice(1)
+		const target = shared.login.logged_in ? place() : location.hash.slice(1)
 		return discard(page === 'login' ? 'overview' : target)
 	}
 	if (loginRefusal && !isLocked(page)) location.replace('#login')
@@ -143,9 +161,10 @@ function navigate() {
 	const [name, tab = ''] = path.split('/')
 	const page = PAGES.has(name) || name === 'login' ? name : 'overview'
 	if (page !== shared.fragment.page) scrollTo(0, 0)
+	if (page !== shared.fragment.page || tab !== shared.fragment.tab) shared.visit++
 	shared.fragment = { page, tab, query: new URLSearchParams(query) }
 	if (ticket) return enter({ ticket })
-	if (!answeredAt) return poll()
+	if (!answered) return poll()
 	loadPage()
 	draw()
 }
@@ -157,11 +176,11 @@ function header() {
 			'a',
 			{ href: `#${page}`, 'aria-current': page === fragment.page && 'page' },
 			capital(page),
-			answeredAt > 0 && isLocked(page) && icon('lock')
+			answered && isLocked(page) && icon('lock')
 		)
 	const account = login.logged_in
 		? [h('span.muted', login.user ?? 'All rights'), button('Log out', leave)]
-		: answeredAt > 0 && h('a.button', { href: '#login' }, 'Log in')
+		: answered && h('a.button', { href: '#login' }, 'Log in')
 	return h(
 		'header',
 		h(
@@ -182,13 +201,12 @@ function header() {
 function verdict() {
 	const { status } = shared
 	if (failure) {
-		const old = answeredAt ? `The figures below are ${age(Date.now() - answeredAt)} old. ` : ''
 		const why = failure.status
 			? [capital(failure.message), '. ', prose(failure.fix.join('; '))]
 			: 'This page keeps trying.'
-		return ['idle', 'No answer from the gateway', [old, why]]
+		return ['idle', 'No answer from the gateway', why]
 	}
-	if (!answeredAt) return ['idle', 'Connecting…', '']
+	if (!answered || isOld(answered)) return ['idle', 'Connecting…', '']
 	// The rest repeats an alarm that is listed anyway.
 	const text = capital(status.verdict.text.split(' Also: ')[0])
 	return status.node ? [...VERDICTS[status.verdict.degree], text] : ['idle', 'Starting', text]
@@ -220,8 +238,8 @@ function loginForm() {
 	const user = login.user && quoted(login.user)
 	const [purpose, command] =
 		user && level
-			? ['To grant it', `edge-broker user set ${user} --add --subscribe '$admin/${level}'`]
-			: ['For a link that needs no password', 'edge-broker dashboard']
+			? ['To grant it', commandLine(`user set ${user} --add --subscribe '$admin/${level}'`)]
+			: ['For a link that needs no password', commandLine('dashboard')]
 	return h(
 		'form.card.login',
 		{ onsubmit, key: login.user ?? '' },
@@ -239,10 +257,12 @@ function draw() {
 	const { page } = shared.fragment
 	const [tone, word, sentence] = verdict()
 	const part = shared.status.node && !isLocked(page) ? loaded.get(page) : undefined
-	const content = part?.view() ?? (shared.status.node && isLocked(page) ? loginForm() : !failure && loading())
+	const waiting = () => (shared.status.node && isLocked(page) ? loginForm() : !failure && loading())
+	const { content, age_ms } = judge(() => part?.view() ?? waiting(), answered, Boolean(failure))
 	const toAlarms =
-		page !== 'overview' && !failure && shared.status.alarms?.length > 0 && h('a', { href: '#overview' }, 'What to do')
-	document.title = `${word} · ${shared.status.title || 'edge-broker'}`
+		page !== 'overview' && tone !== 'idle' && shared.status.alarms?.length > 0 && h('a', { href: '#overview' }, 'What to do')
+	// A hidden tab does not poll, so its title has no verdict.
+	document.title = `${document.hidden ? '' : `${word} · `}${shared.status.title || 'edge-broker'}`
 	render(byId('app'), [
 		header(),
 		h(
@@ -254,12 +274,13 @@ function draw() {
 				h('div', h('h1', { 'aria-live': 'polite' }, word), h('p', sentence)),
 				toAlarms
 			),
-			h('div.content', { key: page, class: failure ? 'stale' : '', 'data-page': page }, content)
+			h('div.content', { key: page, class: age_ms !== null && 'stale', 'data-page': page }, content),
+			part && age_ms !== null && h('p.age', `These figures are ${age(age_ms)} old.`)
 		),
 		h(
 			'footer',
 			h('span', part && ['The same in a terminal: ', h('code', part.command())]),
-			h('span', answeredAt > 0 && `edge-broker ${shared.status.version}`)
+			h('span', answered && `edge-broker ${shared.status.version}`)
 		)
 	])
 }
@@ -268,6 +289,6 @@ Object.assign(shared, { draw, refresh: poll })
 addEventListener('hashchange', navigate)
 // The browser may have kept this page for its Back button while the login ended in a later one.
 addEventListener('pageshow', event => event.persisted && discard(location.hash.slice(1)))
-document.addEventListener('visibilitychange', () => document.hidden || poll())
+document.addEventListener('visibilitychange', () => (draw(), document.hidden || poll()))
 navigate()
 draw()

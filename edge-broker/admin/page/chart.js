@@ -4,6 +4,7 @@ import { h, render } from './dom.js'
 import { stamp, time } from './format.js'
 
 const HEIGHT = 140
+const FONT = '11px system-ui, sans-serif'
 const LINES = [
 	{ key: 'first', colour: '--accent' },
 	{ key: 'second', colour: '--second', dash: [5, 4] },
@@ -12,6 +13,37 @@ const LINES = [
 
 /** @param {string} name */
 const colour = name => getComputedStyle(document.body).getPropertyValue(name)
+
+const ruler = new OffscreenCanvas(1, 1).getContext('2d')
+
+/** The width of an axis on which these labels fit. @param {uPlot} _plot @param {string[] | null} labels */
+function axisWidth(_plot, labels) {
+	if (!ruler || !labels) return 54
+	ruler.font = FONT
+	return Math.max(54, ...labels.map(label => Math.ceil(ruler.measureText(label).width) + 18))
+}
+
+/** A range around the values, however little they differ. @type {AxisRange<null>} */
+function around(_plot, min, max) {
+	if (min === null || max === null) return [0, 1]
+	const margin = Math.max((max - min) / 8, Math.abs(max) * 1e-14)
+	return min < max ? [min - margin, max + margin] : [min - (Math.abs(min) / 10 || 1), max + (Math.abs(max) / 10 || 1)]
+}
+
+/** The times of the data. uPlot's own range for a single point has years. @type {AxisRange<null>} */
+function minuteOrMore({ data: [times] }) {
+	const last = times.at(-1) ?? 0
+	return [Math.min(times[0] ?? 0, last - 60), last]
+}
+
+/** The points that no line reaches, unless all are drawn. @param {uPlot} plot @param {number} line @param {boolean} drawsAll */
+function lonePoints(plot, line, drawsAll) {
+	const [times, values] = [plot.data[0], plot.data[line]]
+	const has = (/** @type {number} */ at) => typeof values[at] === 'number'
+	const x = (/** @type {number} */ at) => plot.valToPos(times[at] ?? 0, 'x', false)
+	const isSpeck = x(times.length - 1) - x(0) < 3
+	return drawsAll ? null : [...values.keys()].filter(at => has(at) && (isSpeck || !(has(at - 1) || has(at + 1))))
+}
 
 export class Chart {
 	/** Seconds, and then the values of each line. @type {Series} */
@@ -83,7 +115,7 @@ export class Chart {
 
 	options() {
 		const { names, format, axis = format, top } = this.about
-		const common = { stroke: () => colour('--muted'), font: '11px system-ui, sans-serif', ticks: { show: false } }
+		const common = { stroke: () => colour('--muted'), font: FONT, ticks: { show: false } }
 		/** @type {TickLabels} */
 		const times = (_plot, ticks, _axis, _space, step) =>
 			ticks.map(s => {
@@ -91,27 +123,25 @@ export class Chart {
 				return step >= 86_400 || text.endsWith('00:00:00') ? text.slice(5, 10) : text.slice(11, step < 60 ? 19 : 16)
 			})
 		/** @type {TickLabels} */
-		const values = (_plot, ticks) => ticks.map(axis)
+		const values = (_plot, ticks) => ticks.map(tick => axis(tick))
 		/** @type {AxisRange} */
 		const fromZero = (_plot, _min, max) => [0, Math.max((max ?? 0) * 1.15, top ?? 0)]
-		/** @type {AxisRange<null>} */
-		const minuteOrMore = (_plot, min, max) => [Math.min(min ?? 0, (max ?? 0) - 60), max ?? 0]
 		const line = (/** @type {string} */ _name, /** @type {number} */ position) => ({
 			stroke: () => colour(LINES[position].colour),
 			fill: top && !position ? () => colour('--fill') : undefined,
 			dash: LINES[position].dash,
 			width: 1.6,
-			points: { size: 4, space: 40 }
+			points: { size: 6, space: 40, fill: () => colour(LINES[position].colour), filter: lonePoints }
 		})
 		return {
 			legend: { show: false },
-			padding: [8, 16, 0, 0],
+			padding: [8, 26, 0, 0],
 			cursor: { y: false, drag: { x: false, y: false } },
-			scales: { x: { range: minuteOrMore }, y: top ? { range: fromZero } : {} },
+			scales: { x: { range: minuteOrMore }, y: { range: top ? fromZero : around } },
 			series: [{}, ...names.map(line)],
 			axes: [
 				{ ...common, grid: { show: false }, size: 28, gap: 8, space: 70, values: times },
-				{ ...common, grid: { stroke: () => colour('--line'), width: 1 }, size: 54, space: 32, values }
+				{ ...common, grid: { stroke: () => colour('--line'), width: 1 }, size: axisWidth, space: 26, values }
 			],
 			hooks: { setCursor: [() => this.describe()], draw: [this.drawMarks.bind(this)] }
 		}

@@ -1,30 +1,27 @@
 // The Clients page: who is connected, who is away, who has left, and the serial lines.
 
 import { ask, shared, since } from './api.js'
+import * as connect from './connect.js'
 import { confirm } from './dialogs.js'
 import { h } from './dom.js'
-import { age, bytes, count, counted, time } from './format.js'
-import { List, Source } from './list.js'
-import { act, actionButton, badge, capital, facts, prose, section, tabbed, table } from './parts.js'
+import { age, bytes, count, counted, rate, time } from './format.js'
+import { List } from './list.js'
+import { act, actionButton, badge, capital, facts, prose, section, tabbed } from './parts.js'
+import { Source } from './present.js'
+import { table } from './table.js'
 
 const subscriptions = new Source('view/subscriptions')
-let subscriber = ''
+const more = { source: subscriptions, name: (/** @type {{ client: string }} */ one) => one.client }
 
-/** @param {{ client: string }} row */
-async function loadSubscriptions({ client }) {
-	await subscriptions.load({ filter: client })
-	subscriber = client
-}
-
-/** @param {string} client */
-function filters(client) {
-	if (client !== subscriber) return '…'
-	return subscriptions.view(({ items, total }) => [
-		items.map(one => h('span.chip', one.filter, h('span.muted', ` QoS ${one.qos}`))),
-		total > items.length && ` and ${count(total - items.length)} more`,
-		!total && 'None'
-	])
-}
+const filters = () =>
+	subscriptions.view(
+		({ items, total }) => [
+			items.map(one => h('span.chip', one.filter, h('span.muted', ` QoS ${one.qos}`))),
+			total > items.length && ` and ${count(total - items.length)} more`,
+			!total && 'None'
+		],
+		'…'
+	)
 
 /** An id with `*` is a pattern, so the gateway counts first. @param {string} client @param {boolean} forget */
 async function kick(client, forget) {
@@ -55,28 +52,30 @@ async function kick(client, forget) {
 const connected = new List('view/clients', {
 	noun: 'clients',
 	none: 'Clients and devices appear here while they are connected.',
-	key: one => `${one.door} ${one.client} ${one.address}`,
+	// A row stays open when its client reconnects. Only Kafka has several connections with one id.
+	key: one => `${one.door} ${one.client} ${one.door === 'kafka' ? one.address : ''}`,
 	sort: 'id',
 	command: (pattern, sort) => `edge-broker clients${pattern} --all --sort ${sort}`,
 	columns: [
-		['Client', one => [one.client || '(no id)', one.is_throttled && [' ', badge('warn', 'Throttled')]], 'name', 'id'],
+		[
+			'Client',
+			one => [one.client || '(no id)', one.is_throttled && [' ', badge('warn', 'Throttled')]],
+			'name',
+			{ sort: 'id' }
+		],
 		['Protocol', one => capital(one.protocol), 'wide'],
 		['User', one => one.user, 'wide'],
-		['Address', one => one.address, 'wide muted'],
-		['Connected', one => age(one.connected_ms), 'number wide', 'newest'],
-		['In', one => count(one.messages_in), 'number', 'in'],
-		['Out', one => count(one.messages_out), 'number', 'out'],
-		['Buffered', one => (typeof one.held_bytes === 'number' ? bytes(one.held_bytes) : '–'), 'number wide', 'held']
+		// Only the address tells two devices with one id apart.
+		['Address', one => one.address, 'wide muted', { isUrgent: () => true }],
+		['Connected', one => age(one.connected_ms), 'number wide', { sort: 'newest' }],
+		['In/s', one => rate(one.in_per_s), 'number', { sort: 'in' }],
+		['In', one => count(one.messages_in), 'number wide'],
+		['Out', one => count(one.messages_out), 'number', { sort: 'out' }],
+		['Buffered', one => (typeof one.held_bytes === 'number' ? bytes(one.held_bytes) : '–'), 'number wide', { sort: 'held' }]
 	],
-	loadDetails: loadSubscriptions,
+	more,
 	details: one => [
-		facts([
-			['Protocol', capital(one.protocol)],
-			['User', one.user ?? 'None'],
-			['Address', one.address],
-			['Connected for', age(one.connected_ms)],
-			['Subscriptions', one.door === 'mqtt' && filters(one.client)]
-		]),
+		one.door === 'mqtt' && facts([['Subscriptions', filters()]]),
 		one.door === 'mqtt' && actionButton('Disconnect…', () => act(() => kick(one.client, false)))
 	]
 })
@@ -86,6 +85,12 @@ function presence(one) {
 	if (one.state === 'shared')
 		return badge(one.connected ? 'ok' : 'idle', `${one.connected} of ${one.sessions} connected`)
 	return one.state === 'away' ? badge('idle', `Away for ${age(one.away_ms)}`) : badge('ok', 'Connected')
+}
+
+/** The messages that the client will get. @param {Rows['view/sessions']} one */
+function waiting({ waiting: queued, expired, more_may_wait, more_may_have_expired }) {
+	const number = count(queued - expired)
+	return more_may_wait ? `${number}+` : more_may_have_expired ? `up to ${number}` : number
 }
 
 const sessions = new List('view/sessions', {
@@ -101,34 +106,40 @@ const sessions = new List('view/sessions', {
 			one => one.state === 'away' && (one.ends_in_ms === null ? 'Never' : age(one.ends_in_ms)),
 			'number wide'
 		],
-		['Subscriptions', one => count(one.subscriptions), 'number wide'],
-		['Waiting', one => count(one.waiting) + (one.more_may_wait ? '+' : ''), 'number']
+		['Filters', one => count(one.subscriptions), 'number wide'],
+		[
+			'Expired',
+			one => count(one.expired) + (one.more_may_have_expired ? '+' : ''),
+			'number wide',
+			{ isUrgent: one => one.expired > 0 }
+		],
+		['Waiting', waiting, 'number']
 	],
-	loadDetails: loadSubscriptions,
+	more,
 	details: one => [
-		facts([['Subscriptions', one.state === 'shared' ? one.client : filters(one.client)]]),
+		facts([['Subscriptions', one.state === 'shared' ? one.client : filters()]]),
 		one.state !== 'shared' && actionButton('End session…', () => act(() => kick(one.client, true)))
 	]
 })
 
+/** @param {Rows['view/gone']} one */
+function event({ refused, count: times }) {
+	const often = times > 1 ? ` ${count(times)} times` : ''
+	return refused ? badge('warn', `Refused${often}`) : often && badge('idle', `Left${often}`)
+}
+
 const gone = new List('view/gone', {
 	noun: 'departures',
 	none: 'The last 500 clients that left or were refused are listed here, with the reason.',
-	key: one => `${one.time_ms} ${one.client} ${one.address}`,
+	placeholder: 'Id, user, address or reason',
+	key: one => JSON.stringify([one.door, one.client, one.user, one.address.replace(/:\d+$/, ''), one.refused, one.reason]),
 	command: pattern => `edge-broker clients${pattern} --gone`,
 	columns: [
 		['When', one => time(one.time_ms), 'muted'],
 		['Client', one => one.client || '(no id)', 'name'],
-		['User', one => one.user, 'wide'],
-		['Address', one => one.address, 'wide muted'],
-		[
-			'Reason',
-			one => [
-				one.refused && [badge('warn', one.count > 1 ? `Refused ${count(one.count)} times` : 'Refused'), ' '],
-				prose(one.reason)
-			],
-			'text'
-		]
+		['User', one => one.user],
+		['Address', one => one.address, 'muted'],
+		['Reason', one => [event(one), ' ', prose(one.reason)], 'text']
 	]
 })
 
@@ -156,6 +167,7 @@ function serialLines() {
 			h(
 				'div.card',
 				table(
+					'serial lines',
 					[
 						['Port', one => one.path, 'name'],
 						[
@@ -181,8 +193,17 @@ function whose() {
 	return others.length > 0 && h('p.note', `These are the clients of ${own}.`, others)
 }
 
+const isAlone = () => connected.page?.total === 0 && !connected.filter.trim()
+
 const tabs = tabbed({
-	connected: ['Connected', connected],
+	connected: [
+		'Connected',
+		{
+			load: () => connected.load().then(() => connect.load(isAlone())),
+			command: () => connected.command(),
+			view: () => [connected.view(), connect.view(isAlone())]
+		}
+	],
 	sessions: ['Sessions', sessions],
 	gone: ['Left or refused', gone],
 	devices: [

@@ -1,6 +1,6 @@
 // The dialogs of actions. The first view does not load this file.
 
-import { Refusal, shared } from './api.js'
+import { Refusal, commandLine, shared } from './api.js'
 import { byId, h, render, submitted } from './dom.js'
 import { quoted } from './format.js'
 import { act, button, problem } from './parts.js'
@@ -12,9 +12,14 @@ import { act, button, problem } from './parts.js'
  */
 export function confirm(title, content, verb, action) {
 	const dialog = /** @type {HTMLDialogElement} */ (byId('dialog'))
+	let isWaiting = false
+	/** @type {Refusal | null} */
+	let refusal = null
 	/** @param {Event} event */
 	async function onsubmit(event) {
 		const fields = submitted(event)
+		if (isWaiting) return
+		if (refusal?.remedy) return dialog.close(), act(refusal.remedy[1])
 		draw(null, true)
 		try {
 			const outcome = await action(fields)
@@ -24,9 +29,13 @@ export function confirm(title, content, verb, action) {
 			draw(Refusal.of(error), false)
 		}
 	}
-	/** @param {Refusal | null} refusal @param {boolean} disabled */
-	function draw(refusal, disabled) {
-		const buttons = [button('Cancel', () => dialog.close()), h('button.button.primary', { disabled }, verb)]
+	/** @param {Refusal | null} refused @param {boolean} waits */
+	function draw(refused, waits) {
+		refusal = refused
+		isWaiting = waits
+		// A button that is really disabled loses the focus.
+		const primary = h('button.button.primary', { 'aria-disabled': isWaiting }, refusal?.remedy?.[0] ?? verb)
+		const buttons = [button('Cancel', () => dialog.close()), primary]
 		const heading = h('h2', { id: 'dialog-title' }, title)
 		render(dialog, h('form', { onsubmit }, heading, content, problem(refusal), h('div.buttons', buttons)))
 	}
@@ -38,18 +47,17 @@ export function confirm(title, content, verb, action) {
 /** Shows what the user lacks for an action. @param {boolean} publishes */
 export function showSteps(publishes) {
 	const { actions, levels, user } = shared.login
-	const source = shared.status.config?.source
-	const file = source && source !== 'built-in defaults' ? h('code', source) : 'a configuration file'
-	const grant = `edge-broker user set ${quoted(user ?? '')} --add --publish '$admin/act'`
+	const file = h('code', shared.terminal?.file)
+	const grant = `user set ${quoted(user ?? '')} --add --publish '$admin/act'`
+	const edit = shared.terminal?.has_file
+		? [h('p', 'Actions are switched off. Set this key in the section ', h('code', '[admin]'), ' of ', file, ':'), 'actions = true']
+		: [h('p', 'Actions are switched off. Create the file ', file, ' with these lines:'), '[admin]\nactions = true']
 	const steps = [
-		!actions && [
-			h('p', 'Actions are switched off. Set this key in the section ', h('code', '[admin]'), ' of ', file, ':'),
-			h('code.command', 'actions = true')
-		],
-		!actions && [h('p', 'Apply the change:'), h('code.command', 'edge-broker reload')],
+		!actions && [edit[0], h('code.command', edit[1])],
+		!actions && [h('p', 'Apply the change:'), h('code.command', commandLine('reload'))],
 		!levels.includes('act') && [
 			h('p', `Give ${user} the right to act`, publishes && ', and to publish to the topics of this filter', ':'),
-			h('code.command', publishes ? `${grant} --publish '#'` : grant)
+			h('code.command', commandLine(publishes ? `${grant} --publish '#'` : grant))
 		]
 	]
 	const dialog = /** @type {HTMLDialogElement} */ (byId('dialog'))

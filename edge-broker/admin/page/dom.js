@@ -85,8 +85,15 @@ function arrange(parent, nodes) {
 	})
 }
 
+/**
+ * The description that each element is known to match, so that a large one which a view keeps is drawn only once.
+ * @type {WeakMap<Node, Tag | null>}
+ */
+const settled = new WeakMap()
+
 /** @param {Node | undefined} known @param {Tag} tag */
 function update(known, tag) {
+	if (known && settled.get(known) === tag) return known
 	const isSvg = tag.name === 'svg' || tag.name === 'path'
 	const space = `http://www.w3.org/${isSvg ? '2000/svg' : '1999/xhtml'}`
 	const element = known instanceof Element ? known : document.createElementNS(space, tag.name)
@@ -99,6 +106,8 @@ function update(known, tag) {
 		else element.setAttribute(name, String(value))
 	}
 	made.set(element, tag)
+	// Selected text keeps its old value.
+	settled.set(element, hasSelection ? null : tag)
 	fill(element, tag.children)
 	return element
 }

@@ -12,21 +12,25 @@ export const short = value => (value < 9.95 ? String(Number(value.toPrecision(2)
 /** @param {number} value */
 export const rate = value => short(Math.round(value * 10) / 10)
 
+/** All digits, except the noise of binary fractions. @param {number} value */
+export const exact = value => String(Number.isSafeInteger(value) ? value : Number(value.toPrecision(15)))
+
 /** @param {number} value @param {string[]} units */
-function scaled(value, units) {
+function scaled(value, units, digits = short) {
 	let step = 0
 	for (; value >= 999.5 && step < units.length - 1; step++) value /= 1000
-	return short(value) + units[step]
+	return digits(value) + units[step]
 }
 
 /** @param {number} value */
-export const bytes = value => scaled(value, [' B', ' kB', ' MB', ' GB', ' TB']).replace(' ', '\u00a0')
+export const bytes = (value, digits = short) =>
+	scaled(value, [' B', ' kB', ' MB', ' GB', ' TB'], digits).replace(' ', '\u00a0')
 
-/** @param {number} value */
-export const compact = value => scaled(value, ['', 'k', 'M', 'G'])
+/** `1.25k`, for an axis. @param {number} value */
+export const compact = value => scaled(value, ['', 'k', 'M', 'G'], exact)
 
 /** @param {number} ms */
-export const duration = ms => scaled(ms, ['\u00a0ms', '\u00a0s'])
+export const duration = (ms, digits = short) => scaled(ms, ['\u00a0ms', '\u00a0s'], digits)
 
 /** `3 h 12 min` @param {number} ms */
 export function age(ms) {

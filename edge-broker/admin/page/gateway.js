@@ -2,9 +2,12 @@
 
 import { shared, since } from './api.js'
 import { h } from './dom.js'
-import { age, bytes, count, counted, stamp, time } from './format.js'
-import { List, Source } from './list.js'
-import { badge, button, capital, empty, facts, prose, section, tabbed, table } from './parts.js'
+import { age, bytes, counted, stamp, time } from './format.js'
+import { List } from './list.js'
+import { badge, button, capital, facts, prose, section, tabbed } from './parts.js'
+import { Source, ageOf } from './present.js'
+import ruleList from './rules.js'
+import { table } from './table.js'
 
 const doors = new Source('view/doors')
 
@@ -72,6 +75,7 @@ const summary = {
 				'div.card',
 				doors.view(({ items }) =>
 					table(
+						'listeners',
 						[
 							['Protocol', one => one.door],
 							['Address', one => one.address, 'name'],
@@ -85,7 +89,19 @@ const summary = {
 	]
 }
 
-const examined = new Source('view/doctor')
+/** The gateway keeps an examination for a minute. */
+const examined = new Source('view/doctor', 90_000)
+let isExamining = false
+
+async function examine() {
+	if (isExamining) return
+	isExamining = true
+	examined.forget()
+	shared.draw()
+	await examined.load()
+	isExamining = false
+	shared.draw()
+}
 
 /** @type {Record<Check['outcome'], [Tone, string]>} */
 const OUTCOMES = {
@@ -97,22 +113,22 @@ const OUTCOMES = {
 
 /** An examination dials the uplinks, so it is not repeated at each poll. @type {Part} */
 const doctor = {
-	load: async () => void (examined.turn || examined.load().then(shared.draw)),
+	load: async () => void (examined.answer || examine()),
 	command: () => 'edge-broker doctor',
 	view() {
-		const again = () => ((examined.answer = null), shared.draw(), examined.load().then(shared.draw))
 		const rank = (/** @type {Check} */ one) => Object.keys(OUTCOMES).indexOf(one.outcome)
 		const when = examined.answer
-			? `Examined at ${time(examined.answer.time_ms)}, at most once a minute`
+			? `Examined ${age(ageOf(examined.answer))} ago, at most once a minute`
 			: 'An examination takes up to 20 seconds'
 		return h(
 			'div.card',
-			h('div.toolbar', h('span.total', when), button('Examine again', again)),
+			h('div.toolbar', h('span.total', when), button('Examine again', examine)),
 			examined.view(({ examination }) =>
 				table(
+					'checks',
 					[
 						['Outcome', one => badge(...OUTCOMES[one.outcome])],
-						['Check', one => [one.check, ' ', h('span.muted', one.about)], 'wide'],
+						['Check', one => [one.check, ' ', h('span.muted', one.about)], 'wraps'],
 						[
 							'Finding',
 							one => [
@@ -126,51 +142,6 @@ const doctor = {
 				)
 			)
 		)
-	}
-}
-
-/** A rule saves nothing if its input is forwarded, or if it writes nothing because of a fault. @param {Rule} rule */
-function saved({ read_bytes, written, written_bytes, missing, mistyped, source_forwarded, publish }) {
-	if (publish || !read_bytes || source_forwarded || (!written && missing + mistyped)) return '–'
-	return `${(100 - (100 * written_bytes) / read_bytes).toFixed(1)}\u00a0%`
-}
-
-/** @type {Column<Rule>[]} */
-const RULE_COLUMNS = [
-	['Rule', one => one.name, 'name'],
-	['Topics', one => (one.from ? `${one.from} → ${one.to || one.publish}` : badge('warn', 'Not in the configuration')), 'wide'],
-	['Waiting', one => count(one.waiting), 'number wide'],
-	['Read', one => count(one.read), 'number'],
-	['Passed where', one => count(one.read - one.excluded), 'number'],
-	['Written', one => count(one.written), 'number'],
-	['Unchanged', one => count(one.unreadable + one.without_room), 'number wide'],
-	['Missing field', one => count(one.missing), 'number wide'],
-	['Mistyped field', one => count(one.mistyped), 'number wide'],
-	['Saved', saved, 'number wide'],
-	['Skipped', one => count(one.skipped), 'number wide'],
-	['Expired', one => count(one.expired), 'number wide']
-]
-
-/** @type {Column<string[]>[]} */
-const WARNING_COLUMNS = [
-	['Rule', ([name]) => badge('warn', name)],
-	['Warning', ([, text]) => prose(text), 'text']
-]
-
-/** @type {Part} */
-const ruleList = {
-	load: async () => {},
-	command: () => 'edge-broker rule list',
-	view() {
-		const { rules = [], members = [] } = shared.status
-		if (!rules.length) return h('div.card', empty('No rules', 'Add a [[rule]] to the configuration.'))
-		const leader = members.find(one => one.leads && !one.is_self)
-		const whose = `Counted at this gateway since its start${leader ? `; ${leader.name} runs the rules now` : ''}`
-		const warnings = rules.flatMap(one => one.warnings.map(text => [one.name, text]))
-		return [
-			h('div.card', h('div.toolbar', h('span.total', whose)), table(RULE_COLUMNS, rules)),
-			warnings.length > 0 && section('Warnings', null, h('div.card', table(WARNING_COLUMNS, warnings)))
-		]
 	}
 }
 
@@ -194,7 +165,7 @@ function quota({ messages_per_s, publish_bytes_per_s, fetch_bytes_per_s, connect
 		fetch_bytes_per_s && `fetch ${bytes(fetch_bytes_per_s)}/s`,
 		connections && counted(connections, 'connection')
 	]
-	return parts.filter(Boolean).join(', ') || h('span.muted', 'None')
+	return parts.filter(Boolean).join(', ') || h('span.muted', 'No quota')
 }
 
 const users = new List('view/users', {
@@ -215,7 +186,7 @@ const users = new List('view/users', {
 							? 'Password'
 							: 'Certificate'
 		],
-		['Groups', one => one.groups.join(', '), 'wide'],
+		['Groups', one => one.groups.join(', '), 'wraps'],
 		['Rights', one => [one.every_topic && h('span.chip', 'every topic'), rights(one.rules)], 'text'],
 		['Quota', one => quota(one.limits), 'text']
 	]
@@ -229,7 +200,7 @@ const groups = new List('view/groups', {
 	columns: [
 		['Group', one => one.name, 'name'],
 		['Users', one => counted(one.users.length, 'user')],
-		['Client ids', one => one.client_ids.join(', '), 'wide'],
+		['Client ids', one => one.client_ids.join(', '), 'wraps'],
 		['Rights', one => rights(one.rules), 'text'],
 		['Quota', one => quota(one.quota), 'text']
 	]
@@ -270,7 +241,7 @@ const log = new List('view/log', {
 					: one.level === 'warn'
 						? badge('warn', 'Warn')
 						: capital(one.level),
-			'wide muted'
+			'muted'
 		],
 		['Message', one => one.text, 'text']
 	]

@@ -1,40 +1,13 @@
 // A table whose rows the gateway filters, sorts and cuts into pages.
 
-import { Refusal, ask, shared } from './api.js'
+import { shared } from './api.js'
 import { h } from './dom.js'
 import { count, quoted } from './format.js'
-import { choice, empty, icon, loading, problem } from './parts.js'
+import { choice, empty } from './parts.js'
+import { Source } from './present.js'
+import { openRows, table } from './table.js'
 
 const ROWS = 100
-
-/** The answer to the newest request of one route. @template {keyof Routes} R */
-export class Source {
-	/** @type {Routes[R] | null} */
-	answer = null
-	/** @type {Refusal | null} */
-	refusal = null
-	turn = 0
-
-	/** @param {R} route */
-	constructor(route) {
-		this.route = route
-	}
-
-	/** @param {object} request */
-	async load(request = {}) {
-		const turn = ++this.turn
-		const answer = await ask(this.route, request).catch(Refusal.of)
-		if (turn !== this.turn) return
-		if (!(answer instanceof Refusal)) [this.answer, this.refusal] = [answer, null]
-		else if (answer.status) [this.answer, this.refusal] = [null, answer]
-		else if (!this.answer) this.refusal = answer
-	}
-
-	/** @param {(answer: Routes[R]) => Child} show */
-	view(show) {
-		return problem(this.refusal) ?? (this.answer ? show(this.answer) : loading())
-	}
-}
 
 /** @param {number} total @param {number} skip @param {(skip: number) => void} go */
 export function pager(total, skip, go) {
@@ -53,9 +26,11 @@ export function pager(total, skip, go) {
 export class List {
 	filter = ''
 	skip = 0
-	/** @type {string | null} */
-	open = null
+	/** Changes when the field for the filter has to be made anew. */
+	form = 0
 	timer = 0
+	/** The address that the filter was last taken from. @type {object | null} */
+	fragment = null
 
 	/** @param {R} route @param {Options<Rows[R]>} options */
 	constructor(route, options) {
@@ -68,11 +43,32 @@ export class List {
 		return /** @type {Page<Rows[R]> | null} */ (this.source.answer)
 	}
 
+	/** The row that is open. */
+	get open() {
+		const { key, noun } = this.options
+		return this.page?.items.find(row => key(row) === openRows.get(noun))
+	}
+
+	/** A link may set the filter. */
+	followAddress() {
+		const { fragment } = shared
+		const filter = fragment === this.fragment ? null : fragment.query.get('filter')
+		this.fragment = fragment
+		if (filter === null) return
+		Object.assign(this, { filter, skip: 0, form: this.form + 1 })
+		this.source.forget()
+	}
+
 	async load() {
+		this.followAddress()
 		await this.source.load({ filter: this.filter, sort: this.sort, skip: this.skip })
 		if (this.skip && this.page && this.skip >= this.page.total) return this.change({})
-		const open = this.page?.items.find(row => this.options.key(row) === this.open)
-		if (open) await this.options.loadDetails?.(open)
+		await this.loadMore()
+	}
+
+	async loadMore() {
+		const [{ more }, { open }] = [this.options, this]
+		if (open) await more?.source.load({ filter: more.name(open) })
 	}
 
 	/** @param {ListChange} change */
@@ -84,11 +80,13 @@ export class List {
 	}
 
 	command() {
-		const pattern = this.filter.includes('*') ? this.filter : `*${this.filter}*`
-		return this.options.command(this.filter && ` ${quoted(pattern)}`, this.sort)
+		const filter = this.filter.trim()
+		const pattern = filter.includes('*') ? filter : `*${filter}*`
+		return this.options.command(filter && ` ${quoted(pattern)}`, this.sort)
 	}
 
 	view() {
+		this.followAddress()
 		const { noun, views, tools, placeholder = `Filter ${noun}` } = this.options
 		const oninput = (/** @type {Event} */ event) =>
 			this.change({ filter: /** @type {HTMLInputElement} */ (event.target).value })
@@ -96,7 +94,7 @@ export class List {
 		const total = this.page?.total ?? 0
 		const bar = h(
 			'div.toolbar',
-			h('input', { ...props, autocapitalize: 'off', spellcheck: 'false' }),
+			h('input', { ...props, key: this.form, autocapitalize: 'off', spellcheck: 'false' }),
 			views && choice(views, this.sort, sort => this.change({ sort })),
 			h('span.total', total > 0 && `${count(total)} ${total === 1 ? noun.slice(0, -1) : noun}`),
 			tools?.()
@@ -114,34 +112,12 @@ export class List {
 
 	/** @returns {Child} */
 	table() {
-		const { columns, noun, none } = this.options
+		const { columns, noun, none, key, details, more } = this.options
 		const rows = this.page?.items ?? []
 		if (!rows.length && this.skip) return empty('The list ends here', 'narrow it down with the filter')
-		if (!rows.length) return this.filter ? empty(`No ${noun} match`) : empty(`No ${noun}`, none)
-		const head = columns.map(([title, , kind, sort]) => {
-			const order = sort === this.sort ? (kind?.includes('name') ? 'ascending' : 'descending') : undefined
-			const name = sort ? h('button', { type: 'button', onclick: () => this.change({ sort }) }, title) : title
-			return h('th', { class: kind, scope: 'col', 'aria-sort': order }, name)
-		})
-		const body = h(
-			'tbody',
-			rows.map(row => this.row(row))
-		)
-		return h('div.table', h('table', { 'aria-label': noun }, h('thead', h('tr', head)), body))
-	}
-
-	/** @param {Rows[R]} row */
-	row(row) {
-		const { columns, details } = this.options
-		const key = this.options.key(row)
-		const isOpen = key === this.open
-		const onclick = () => this.change({ skip: this.skip, open: isOpen ? null : key })
-		const opener = (/** @type {Child} */ content) =>
-			h('button.opener', { type: 'button', 'aria-expanded': isOpen, onclick }, icon('chevron'), h('span', content))
-		const cells = columns.map(([, cell, kind], position) =>
-			h('td', { class: kind }, details && !position ? opener(cell(row)) : cell(row))
-		)
-		const more = isOpen && h('tr.details', { key: `${key}\n` }, h('td', { colspan: columns.length }, details?.(row)))
-		return [h('tr', { key, class: isOpen && 'open' }, cells), more]
+		if (!rows.length) return this.filter.trim() ? empty(`No ${noun} match`) : empty(`No ${noun}`, none)
+		const onsort = (/** @type {string} */ sort) => this.change({ sort })
+		const ontoggle = () => (more?.source.forget(), this.loadMore().then(shared.draw))
+		return table(noun, columns, rows, { key, details, sort: this.sort, onsort, ontoggle })
 	}
 }

@@ -1,16 +1,19 @@
-// The Messages page: the tree of MQTT topics, a search of the log that follows new messages, and retained messages.
-// The search is part of the address, so it can be bookmarked.
+// The Messages page: the tree of MQTT topics, the chosen topic's newest value, and a search of the log that follows new
+// messages. The search is part of the address, so it can be bookmarked.
 
 import { Refusal, ask, link, shared } from './api.js'
+import * as connect from './connect.js'
 import { confirm } from './dialogs.js'
 import { h, isSelected, submitted } from './dom.js'
 import { bytes, counted, quoted, stamp, time } from './format.js'
-import { List } from './list.js'
 import { OpenedPayload } from './opened.js'
-import { act, actionButton, badge, button, empty, facts, field, loading, problem, tabbed } from './parts.js'
+import { actionButton, badge, button, empty, facts, field, loading, problem, tabbed } from './parts.js'
 import { oneLine, preview } from './payload.js'
+import { shown } from './present.js'
+import retained from './retained.js'
 import { PayloadChart } from './series.js'
 import * as tree from './tree.js'
+import { Watch } from './watch.js'
 
 /** The log is searched for typed words after this pause. */
 const TYPING_PAUSE_MS = 400
@@ -41,11 +44,18 @@ class Search {
 	isPaused = false
 	isBusy = false
 	hasGap = false
+	/** The answer that has brought the rows up to date, unless they were held since. @type {object | null} */
+	newest = null
+	visit = shared.visit
 
 	constructor() {
 		const moment = (/** @type {string} */ name) => Date.parse(asked(name)) || undefined
 		const [topic, mqtt, words, key, text] = ['topic', 'mqtt', 'words', 'key', 'text'].map(asked)
 		this.query = String(shared.fragment.query)
+		/** A branch of the tree may have a value, too. */
+		const chosen = mqtt.replace(/\/#$/, '')
+		const isPast = Boolean(asked('until'))
+		this.watch = chosen && !hasWildcard(chosen) && !isPast ? new Watch(chosen, chart) : null
 		this.request = { topic, mqtt, words, key, text, since_ms: moment('since'), until_ms: moment('until') }
 	}
 
@@ -68,10 +78,12 @@ class Search {
 	}
 
 	async follow() {
+		if (this.isHeld) this.newest = null
 		if (this.refusal?.status === 400 || (this.oldest && (this.isHeld || this.request.until_ms))) return
 		const answer = await this.read({ after: this.after })
 		if (!answer || (this.oldest && this.isHeld)) return
 		this.after = answer.after
+		this.newest = answer
 		// If more came than one answer holds, the rows from before are not their neighbours.
 		if (!this.oldest || answer.items.length === ROWS_FOLLOWED) [this.rows, this.oldest] = [[], answer]
 		else this.hasGap ||= !answer.complete
@@ -95,9 +107,32 @@ let search = new Search()
 /** @type {PayloadChart | null} */
 let series = null
 
+/** Begins a new search if the address has changed, or if the page is opened again. */
+function renew() {
+	if (search.query === String(shared.fragment.query) && search.visit === shared.visit) return
+	search = new Search()
+	series = null
+}
+
+/** Reads the newest messages again. The watched value stays. */
+function resume() {
+	search = Object.assign(new Search(), { watch: search.watch })
+	shared.refresh()
+}
+
+/** @param {Charted} one @param {string} pointer */
+function chart(one, pointer) {
+	series = new PayloadChart(one, pointer, search.request)
+	series.draw()
+	series.chart.node.parentElement?.scrollIntoView({ block: 'nearest' })
+	series.load()
+}
+
 async function load() {
-	if (search.query !== String(shared.fragment.query)) [search, series] = [new Search(), null]
-	await Promise.all([search.follow().then(shared.draw), tree.load()])
+	renew()
+	// The gateway runs only two searches at a time.
+	const values = Promise.resolve(search.watch?.load()).then(tree.load)
+	await Promise.all([search.follow().then(shared.draw), values, connect.load(connect.isNew())])
 	// A long range takes many answers, and the list does not wait for them.
 	series?.load()
 }
@@ -112,8 +147,11 @@ const form = { query: '', sent: null, key: 0, timer: 0 }
 const isFilter = typed => hasWildcard(typed) || typed === asked('mqtt')
 
 /** The address of the search that the form's fields describe. @param {Texts} fields */
-function addressOf({ mqtt, ...rest }) {
-	const wanted = link('messages', isFilter(mqtt) ? { mqtt, ...rest } : { words: mqtt.trim(), ...rest })
+function addressOf(fields) {
+	const { mqtt, ...rest } = Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, value.trim()]))
+	// A topic from the tree may have spaces at its ends.
+	const filter = fields.mqtt === asked('mqtt') ? fields.mqtt : mqtt
+	const wanted = link('messages', isFilter(filter) ? { mqtt: filter, ...rest } : { words: mqtt, ...rest })
 	form.sent = wanted.split('?')[1] ?? ''
 	return wanted
 }
@@ -136,8 +174,7 @@ function onsubmit(event) {
 	clearTimeout(form.timer)
 	const wanted = addressOf(submitted(event))
 	if (wanted !== location.hash) return (location.hash = wanted)
-	search = new Search()
-	shared.refresh()
+	resume()
 }
 
 /** Brings the form and the tree in line with a link. The tree stays narrowed when one of its topics is chosen. */
@@ -170,7 +207,7 @@ function searchForm() {
 			'div.fields',
 			input('Word or MQTT filter', 'mqtt', {
 				value: asked('mqtt') || asked('words'),
-				placeholder: 'kitchen, or plant/+/temp',
+				placeholder: 'kitchen, humidity, or plant/+/temp',
 				autocomplete: 'off',
 				oninput
 			}),
@@ -194,20 +231,15 @@ function searchForm() {
 
 /** @param {Message} one @param {OpenedPayload} payload */
 function opened(one, payload) {
-	/** @param {string} pointer */
-	function chart(pointer) {
-		series = new PayloadChart(one, pointer, search.request)
-		series.draw()
-		series.chart.node.parentElement?.scrollIntoView({ block: 'nearest' })
-		series.load()
-	}
+	const mqtt = oneLine(one.mqtt_topic)
+	const isWatchable = mqtt && mqtt !== search.watch?.mqtt && !one.rule && !one.withheld
 	const headers = one.headers.map(([name, value]) =>
 		h('span.chip', h('span.muted', `${oneLine(name)} `), oneLine(value))
 	)
 	return h(
 		'div.opened',
 		one.withheld && h('p.note', 'A Kafka client wrote this copy, and it was withheld from MQTT subscribers and bridges.'),
-		payload.view(chart),
+		payload.view(),
 		facts([
 			['Stored', `${stamp(one.timestamp_ms)} as ${positionOf(one)}, ${bytes(one.value_bytes)}`],
 			['Key', oneLine(one.key)],
@@ -218,7 +250,8 @@ function opened(one, payload) {
 					one.header_count > headers.length && ` and ${one.header_count - headers.length} more`
 				]
 			]
-		])
+		]),
+		isWatchable && h('p', h('a', { href: link('messages', { mqtt }) }, 'Watch this topic'))
 	)
 }
 
@@ -227,10 +260,12 @@ function row(one) {
 	const [{ open }, position] = [search, positionOf(one)]
 	const isOpen = open?.position === position
 	function onclick() {
-		const { topic, partition, offset, value, value_bytes } = one
-		const name = `${oneLine(one.mqtt_topic) || topic} ${offset}`
-		const request = { topic, partition, offset }
-		search.open = isOpen ? null : { position, payload: new OpenedPayload(request, name, value, value_bytes) }
+		const { topic, partition, offset, value, value_bytes, withheld, timestamp_ms } = one
+		const mqtt = oneLine(one.mqtt_topic)
+		const charted = { topic, mqtt, key: mqtt ? '' : oneLine(one.key), withheld, timestamp_ms }
+		const options = { chart: (/** @type {string} */ pointer) => chart(charted, pointer) }
+		const load = () => new OpenedPayload({ topic, partition, offset }, `${mqtt || topic} ${offset}`, value, value_bytes, options)
+		search.open = isOpen ? null : { position, payload: load() }
 		shared.draw()
 	}
 	return h(
@@ -277,6 +312,12 @@ function found() {
 	]
 }
 
+/** Without an answer, nobody knows what became of a message. @param {unknown} error @returns {never} */
+function doubt(error) {
+	if (Refusal.of(error).status) throw error
+	throw new Refusal('no answer came, so the message may have been sent', ['look for it before you publish it again'])
+}
+
 function publish() {
 	const content = [
 		field('MQTT topic', { name: 'topic', required: true, value: hasWildcard(asked('mqtt')) ? '' : asked('mqtt') }),
@@ -284,26 +325,31 @@ function publish() {
 		h('label', h('input', { type: 'checkbox', name: 'retain' }), ' Retain it')
 	]
 	confirm('Publish a message', content, 'Publish', async ({ topic, value, retain }) => {
-		const stored = await ask('act/publish', { topic, value, retain: Boolean(retain) })
+		const stored = await ask('act/publish', { topic, value, retain: Boolean(retain) }).catch(doubt)
 		return `Published, and stored in ${stored.topic}.`
 	})
 }
 
 function view() {
+	renew()
 	followAddress()
 	const { isHeld } = search
-	const toggle = () => (isHeld ? (search = new Search()) : (search.isPaused = true), shared.refresh())
+	const toggle = () => (isHeld ? resume() : ((search.isPaused = true), shared.draw()))
 	const live = search.request.until_ms
 		? badge('idle', 'Past messages')
 		: isHeld
 			? badge('idle', 'Paused')
-			: badge('ok', 'Live')
+			: shown(search.newest)
+				? badge('ok', 'Live')
+				: badge('idle', 'Reading…')
 	return h(
 		'div.explorer',
 		searchForm(),
 		tree.view(showAllTopics),
 		h(
 			'div.stack.results',
+			connect.view(connect.isNew()),
+			search.watch?.view(),
 			series?.view(() => ((series = null), shared.draw())),
 			h(
 				'div.card',
@@ -338,67 +384,4 @@ function command() {
 	return parts.filter(Boolean).join(' ')
 }
 
-/** The gateway clears nothing if more match than were counted. */
-async function clearRetained() {
-	const filter = retained.filter || '#'
-	const { count: counts } = await ask('act/clear', { filter })
-	const content = h(
-		'p',
-		'Every retained message that matches ',
-		h('code', filter),
-		' is deleted, and its subscribers get an empty message.'
-	)
-	confirm(`Clear ${counted(counts, 'retained message')}?`, content, 'Clear', async () => {
-		const { cleared } = await ask('act/clear', { filter, count: counts })
-		return `${counted(cleared, 'retained message')} cleared.`
-	})
-}
-
-/** This list takes only filters, because Clear deletes what it shows. */
-function retainedTools() {
-	const { filter, page } = retained
-	if (page?.total) return actionButton('Clear these…', () => act(clearRetained), true)
-	const words = hasWildcard(filter) ? '' : filter.trim()
-	return words && h('a', { href: link('messages', { words }) }, `Find topics with “${words}”`)
-}
-
-/** @type {{ key: string, payload: OpenedPayload } | null} */
-let openRetained = null
-
-/** @param {Rows['messages/retained']} one */
-function retainedDetails({ topic, stored_ms, payload_begins, payload_bytes }) {
-	const key = `${stored_ms} ${topic}`
-	if (openRetained?.key !== key)
-		openRetained = { key, payload: new OpenedPayload({ retained: topic }, topic, payload_begins, payload_bytes ?? 0) }
-	return [
-		openRetained.payload.view(null),
-		h('p', h('a', { href: link('messages', { mqtt: topic }) }, 'Its messages in the log'))
-	]
-}
-
-/** @type {List<'messages/retained'>} */
-const retained = new List('messages/retained', {
-	noun: 'retained messages',
-	none: 'A message that is published with the retain flag stays here until it is replaced or cleared.',
-	placeholder: 'MQTT filter, such as plant/#',
-	key: one => one.topic,
-	command: () => `edge-broker retained ${quoted(retained.filter || '#')}`,
-	tools: retainedTools,
-	details: retainedDetails,
-	columns: [
-		['Topic', one => one.topic, 'name'],
-		['Payload', one => one.payload_bytes !== null && preview(one.payload_begins, one.payload_bytes), 'name'],
-		['Size', one => bytes(one.payload_bytes ?? 0), 'number wide'],
-		['Stored', one => one.stored_ms !== null && time(one.stored_ms), 'number wide']
-	]
-})
-
-function retainedView() {
-	if (retained.open === null) openRetained = null
-	return retained.view()
-}
-
-export default tabbed({
-	log: ['In the log', { load, view, command }],
-	retained: ['Retained', { load: () => retained.load(), command: () => retained.command(), view: retainedView }]
-})
+export default tabbed({ log: ['In the log', { load, view, command }], retained: ['Retained', retained] })

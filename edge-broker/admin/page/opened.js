@@ -6,15 +6,18 @@ import { bytes } from './format.js'
 import { act, badge, button, problem } from './parts.js'
 import { payload, pictureKind, size } from './payload.js'
 
-const SHOWN_BYTES_MAX = 1_000_000
+const TEXT_BYTES_MAX = 1_000_000
+/** A dump has five letters for each byte. */
+const DUMP_BYTES_MAX = 64_000
 const PICTURE_PIXELS_MAX = 2000
 
-/** Text if the bytes are UTF-8. @param {Uint8Array} data @param {boolean} isCut @returns {Bytes} */
-function decode(data, isCut = false) {
+/** The first bytes, as text if they are UTF-8. @param {Uint8Array} data @returns {Bytes} */
+function decode(data, textBytes = data.length, hexBytes = textBytes) {
 	try {
-		return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(data, { stream: isCut })
+		const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+		return decoder.decode(data.subarray(0, textBytes), { stream: textBytes < data.length })
 	} catch {
-		return { hex: Array.from(data, byte => byte.toString(16).padStart(2, '0')).join('') }
+		return { hex: Array.from(data.subarray(0, hexBytes), byte => byte.toString(16).padStart(2, '0')).join('') }
 	}
 }
 
@@ -40,26 +43,28 @@ export class OpenedPayload {
 	picture = null
 	/** @type {Refusal | null} */
 	refusal = null
+	/** The payload is described once, because a large one would block the page at each poll. @type {Child} */
+	content = null
 
 	/**
 	 * @param {object} request Names the message to the gateway. @param {string} name For the downloaded file.
-	 * @param {Bytes | null} begins What the list has of it. @param {number} length
+	 * @param {Bytes | null} begins What the list has of it. @param {number} length @param {PayloadOptions} options
 	 */
-	constructor(request, name, begins, length) {
+	constructor(request, name, begins, length, options = {}) {
+		this.options = options
 		this.name = name
 		this.shown = begins ?? ''
 		this.length = length
 		if (typeof begins === 'string' && size(begins) === length) this.whole = new TextEncoder().encode(begins)
-		else if (length) this.load(request).then(shared.draw)
+		this.ready = length && !this.whole ? this.load(request).then(shared.draw) : null
 	}
 
 	/** @param {object} request */
 	async load(request) {
 		const whole = await askBytes('messages/payload', request).catch(Refusal.of)
 		if (whole instanceof Refusal) return void (this.refusal = whole)
-		if (pictureKind(decode(whole.subarray(0, 8)))) this.picture = await paint(new Blob([whole])).catch(() => null)
-		const end = this.picture ? 8 : SHOWN_BYTES_MAX
-		this.shown = decode(whole.subarray(0, end), whole.length > end)
+		if (pictureKind(decode(whole, 8))) this.picture = await paint(new Blob([whole])).catch(() => null)
+		this.shown = this.picture ? decode(whole, 8) : decode(whole, TEXT_BYTES_MAX, DUMP_BYTES_MAX)
 		this.whole = whole
 		this.length = whole.length
 	}
@@ -82,16 +87,17 @@ export class OpenedPayload {
 		setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000)
 	}
 
-	/** @param {((pointer: string) => void) | null} chart */
-	view(chart) {
+	view() {
 		const { whole, picture, shown, length, refusal } = this
 		if (!length) return null
 		if (!whole && !refusal) return h('p.note', { role: 'status' }, `Loading ${bytes(length)}…`)
-		const isCut = !picture && size(shown) < length
+		this.content ??= picture ?? [
+			payload(shown, this.options),
+			size(shown) < length && h('p.cut', badge('idle', `Cut after ${bytes(size(shown))} of ${bytes(length)}`))
+		]
 		return [
 			problem(refusal),
-			picture ?? payload(shown, chart),
-			isCut && h('p.cut', badge('idle', `Cut after ${bytes(size(shown))} of ${bytes(length)}`)),
+			this.content,
 			whole && !picture && pictureKind(shown) && h('p.note', 'The browser cannot decode this picture.'),
 			whole &&
 				h(

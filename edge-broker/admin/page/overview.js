@@ -2,36 +2,52 @@
 
 import { ask, link, shared, since } from './api.js'
 import { Chart } from './chart.js'
+import * as connect from './connect.js'
 import { h } from './dom.js'
-import { age, bytes, compact, count, counted, duration, rate, time } from './format.js'
-import { act, actionButton, badge, button, capital, choice, facts, icon, prose, section, table } from './parts.js'
+import { age, bytes, compact, count, counted, duration, exact, rate, time } from './format.js'
+import { act, actionButton, badge, button, capital, choice, facts, icon, prose, section } from './parts.js'
+import { shown } from './present.js'
+import { table } from './table.js'
 
 const POINTS_MAX = 720
 const LEDGER_ROWS = 8
 
+/** The badge of an uplink whose server answers, by the code of its alarm. */
+const FAILURES = new Map([
+	['central.auth', 'Login refused'],
+	['central.tls', 'TLS fails']
+])
+
 const charts = [
 	new Chart('Messages a second', ['in', 'to MQTT clients', 'forwarded'], rate, { axis: compact, top: 4 }),
 	new Chart('Backlog', ['waiting'], count, { axis: compact, top: 4 }),
-	new Chart('Time to acknowledge', ['for 99 %'], duration, { top: 1 }),
-	new Chart('Log on disk', ['used'], bytes, { top: 1000 })
+	new Chart('Time to acknowledge', ['for 99 %'], duration, { axis: ms => duration(ms, exact), top: 1 }),
+	new Chart('Log on disk', ['used'], bytes, { axis: value => bytes(value, exact), top: 1000 })
 ]
 
 let period = 'hour'
 let showsWholeLedger = false
-/** The period and the start of the gateway that the points belong to. */
-let known = { period, start_s: 0 }
+/** The period and the run of the gateway that the points belong to. */
+let known = { period, run: shared.run }
+/** The answer that has brought the charts up to date. @type {object | null} */
+let newest = null
 /** @type {Series} */
 let columns = []
 /** What `demo` has recorded before this process began. @type {Earlier | undefined} */
 let earlier
 
-export async function load() {
-	const start_s = shared.status.time_ms / 1000 - shared.status.up_s
-	const asked = { period, start_s }
-	const goesOn = known.period === period && Math.abs(known.start_s - start_s) < 3
+const isUnused = () => connect.isNew() && !shared.status.devices.connected && !shared.status.device_door.connected
+
+export const load = async () => void (await Promise.all([loadHistory(), connect.load(isUnused())]))
+
+async function loadHistory() {
+	const asked = { period, run: shared.run }
+	const goesOn = known.period === period && known.run === shared.run
 	const before = goesOn ? columns : []
 	const more = await ask('history', { day: period === 'day', after_s: before[0]?.at(-1) }).catch(() => null)
-	if (!more || asked.period !== period || (goesOn && !more.elapsed_s.length)) return
+	if (!more || asked.period !== period || asked.run !== shared.run) return
+	newest = more
+	if (goesOn && !more.elapsed_s.length) return
 	let sum = 0
 	const newSeconds = more.elapsed_s.map(elapsed => (sum += elapsed ?? 0))
 	const rates = [more.in_per_s, more.delivered_per_s, more.out_per_s]
@@ -68,6 +84,7 @@ export function view() {
 	const periods = choice({ hour: 'Hour', day: 'Day' }, period, choose)
 	return [
 		status.alarms.length > 0 && alarms(status),
+		connect.view(isUnused()),
 		h(
 			'section.flow',
 			{ 'aria-label': 'The way of the messages' },
@@ -82,6 +99,7 @@ export function view() {
 			periods,
 			h(
 				'div.card.charts',
+				{ class: !shown(newest) && 'dropped' },
 				charts.map(chart => chart.node)
 			),
 			events().length > 0 &&
@@ -142,6 +160,9 @@ function alarms({ alarms: all, verdict, totals }) {
 const stage = (title, state, [value, unit], ...more) =>
 	h('div.card.stage', h('div.heading', h('h2', title), state), h('p.figure', h('b', value), ` ${unit}`), more)
 
+/** A count that leads to its clients. @param {number} times @param {string} filter */
+const gone = (times, filter) => times > 0 && h('a.count', { href: link('clients/gone', { filter }) }, count(times))
+
 /** @param {Status} status */
 function devices({ devices: mqtt, device_door: own, totals, members = [], serial_lines: lines = [] }) {
 	const down = lines.filter(line => !line.up).length
@@ -154,7 +175,8 @@ function devices({ devices: mqtt, device_door: own, totals, members = [], serial
 			[members.length > 1 ? 'MQTT clients here' : 'MQTT clients', count(mqtt.connected)],
 			['Firmware devices', own.connected > 0 && count(own.connected)],
 			['Away, with a session', count(mqtt.sessions_away)],
-			['Connections refused', count(mqtt.connections_refused)],
+			['Connections refused', gone(mqtt.connections_refused, 'refused') || '0'],
+			['Client id clashes', gone(mqtt.id_conflicts, 'same client id')],
 			['Messages refused', refused > 0 && count(refused)]
 		])
 	)
@@ -189,10 +211,11 @@ function disk({ log, disk: card, verdict, alarms: all, uplinks }) {
 const progress = one => one.forward ?? one.at_leader
 
 /** @param {Uplink} one */
-function uplinkState({ addresses, at_leader, forward = at_leader, topics }) {
+function uplinkState({ name, addresses, at_leader, forward = at_leader, topics }) {
 	if (!addresses.length) return badge('warn', 'Not configured')
 	if (!forward) return badge('idle', shared.status.members ? 'Run by the leader' : 'Not running')
-	if (!forward.reachable) return badge('warn', 'Unreachable')
+	const failure = shared.status.alarms.find(alarm => alarm.uplink === name && FAILURES.has(alarm.code))
+	if (!forward.reachable) return badge('warn', FAILURES.get(failure?.code ?? '') ?? 'Unreachable')
 	return topics.length ? badge('warn', `${counted(topics.length, 'topic')} parked`) : badge('ok', 'Connected')
 }
 
@@ -247,6 +270,7 @@ function site(members) {
 		h(
 			'div.card',
 			table(
+				'gateways',
 				[
 					['Gateway', one => [one.name, one.is_self && h('span.muted', ' (this one)')]],
 					['State', state],
@@ -266,14 +290,14 @@ function site(members) {
 function ledger({ ledger: { lost, shed, entries }, totals }) {
 	if (!entries.length)
 		return section('Ledger', null, h('p.card.clean', icon('ok'), 'No message has been lost or dropped.'))
-	const shown = showsWholeLedger ? entries : entries.slice(0, LEDGER_ROWS)
+	const listed = showsWholeLedger ? entries : entries.slice(0, LEDGER_ROWS)
 	const showAll = () => ((showsWholeLedger = true), shared.draw())
 	const rest =
-		totals.ledger_entries > shown.length &&
+		totals.ledger_entries > listed.length &&
 		h(
 			'div.pager',
-			h('span', `The newest ${shown.length} of ${count(totals.ledger_entries)}`),
-			shown.length < entries.length && button('Show more', showAll)
+			h('span', `The newest ${listed.length} of ${count(totals.ledger_entries)}`),
+			listed.length < entries.length && button('Show more', showAll)
 		)
 	const sums = h('span.muted', `${count(lost)} lost · ${count(shed)} dropped by a limit or a setting`)
 	return section(
@@ -282,13 +306,14 @@ function ledger({ ledger: { lost, shed, entries }, totals }) {
 		h(
 			'div.card',
 			table(
+				'ledger',
 				[
 					['Cause', one => capital(one.words) + (one.uplink ? ` (uplink ${one.uplink})` : ''), 'text'],
 					['Topic', one => one.topic, 'name'],
 					['Messages', one => count(one.count), 'number'],
 					['Last', one => time(one.last_ms), 'number wide']
 				],
-				shown
+				listed
 			),
 			rest
 		)

@@ -1,6 +1,6 @@
 // The small parts that all pages are made of.
 
-import { Refusal, shared } from './api.js'
+import { Refusal, fetchModule, shared } from './api.js'
 import { byId, h, render } from './dom.js'
 
 const CIRCLE = 'M12 3a9 9 0 1 0 0 18a9 9 0 0 0 0-18z'
@@ -68,17 +68,6 @@ export function choice(names, chosen, choose) {
 export const field = (name, props) =>
 	h('label.field', h('span', name), h('input', { autocapitalize: 'off', spellcheck: 'false', ...props }))
 
-/** @template T @param {Column<T>[]} columns @param {T[]} rows */
-export function table(columns, rows) {
-	const head = columns.map(([title, , kind]) => h('th', { class: kind, scope: 'col' }, title))
-	const row = (/** @type {T} */ one) =>
-		h(
-			'tr',
-			columns.map(([, cell, kind]) => h('td', { class: kind }, cell(one)))
-		)
-	return h('div.table', h('table', h('thead', h('tr', head)), h('tbody', rows.map(row))))
-}
-
 let toastTimer = 0
 
 /** @param {Child} content */
@@ -107,7 +96,7 @@ export function actionButton(text, onclick, publishes = false) {
 	const { logged_in, actions, levels } = shared.login
 	if (!logged_in) return null
 	if (actions && levels.includes('act')) return button(text, onclick)
-	const explain = () => act(async () => (await import('./dialogs.js')).showSteps(publishes))
+	const explain = () => act(async () => (await fetchModule('dialogs')).showSteps(publishes))
 	return h(
 		'span.denied',
 		h('button.button', { type: 'button', disabled: true }, text),

@@ -8,6 +8,12 @@ import { bytes } from './format.js'
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]]|[^\s,:{}[\]"]+/g
 const TOKENS_MAX = 4000
 const DEPTH_MAX = 24
+/** A longer text is not marked as a whole when it changes. */
+const MARKED_LETTERS_MAX = 200
+const ENDS = new Map([
+	['{', '}'],
+	['[', ']']
+])
 const UTF8 = new TextEncoder()
 
 /** @param {Bytes | null} blob */
@@ -23,47 +29,66 @@ export function pictureKind(blob) {
 	return hex.startsWith('89504e470d0a1a0a') ? 'PNG' : null
 }
 
-/** The beginning of a payload, for a row. @param {Bytes | null} blob @param {number} whole */
-export function preview(blob, whole) {
+/** A part of a payload, for a row. @param {Bytes | null} blob @param {number} whole @param {number} skipped */
+export function preview(blob, whole, skipped = 0) {
 	if (!whole) return h('span.muted', blob === null ? '(null)' : '(empty)')
 	if (pictureKind(blob)) return h('span.muted', `${pictureKind(blob)}, ${bytes(whole)}`)
-	return [typeof blob !== 'string' && h('span.muted', 'hex '), oneLine(blob), size(blob) < whole && '…']
+	return [typeof blob !== 'string' && h('span.muted', 'hex '), skipped > 0 && '…', oneLine(blob), skipped + size(blob) < whole && '…']
 }
 
-/** @param {Bytes} blob @param {((pointer: string) => void) | null} chart Is called for a number that the user chooses. */
-export function payload(blob, chart) {
-	if (typeof blob !== 'string') return h('pre.payload', dump(blob.hex))
+/** The structure of a payload, unless it is no JSON or too large for that. @param {Bytes} blob */
+function parse(blob) {
+	if (typeof blob !== 'string') return null
 	try {
 		JSON.parse(blob)
 		const tokens = blob.match(TOKENS) ?? []
-		if (tokens.length <= TOKENS_MAX) return h('div.payload', fold(tokens.reverse(), null, [], chart))
+		return tokens.length <= TOKENS_MAX ? take(tokens.reverse(), []) : null
 	} catch {
 		// It is no JSON, or nested too deeply.
+		return null
 	}
-	return h('pre.payload', blob)
 }
 
-/**
- * Takes one value from the end of `tokens`.
- * @param {string[]} tokens @param {Child} label @param {string[]} path @param {((pointer: string) => void) | null} chart
- * @returns {Child}
- */
-function fold(tokens, label, path, chart) {
+/** Takes one value from the end of `tokens`. @param {string[]} tokens @param {string[]} path @returns {Field} */
+function take(tokens, path) {
 	if (path.length > DEPTH_MAX) throw new RangeError()
-	const token = tokens.pop() ?? ''
-	if (token !== '{' && token !== '[') {
-		const onclick = () => chart?.(path.map(step => `/${step.replaceAll('~', '~0').replaceAll('/', '~1')}`).join(''))
-		const isPlotted = chart && /^[-\d]/.test(token)
-		const value = isPlotted ? h('button.plot', { type: 'button', title: 'Show as a chart', onclick }, token) : token
-		return h('div', label, value)
-	}
-	const [end, children] = [token === '{' ? '}' : ']', /** @type {Child[]} */ ([])]
+	const pointer = path.map(step => `/${step.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('')
+	const field = { name: path.at(-1), pointer, token: tokens.pop() ?? '' }
+	const end = ENDS.get(field.token)
+	if (!end) return field
+	const children = []
 	while (tokens.at(-1) !== end) {
-		const name = token === '{' ? JSON.parse(tokens.pop() ?? '') : String(children.length)
-		children.push(fold(tokens, h('span.muted', `${name}: `), [...path, name], chart))
+		/** @type {string} */
+		const name = end === '}' ? JSON.parse(tokens.pop() ?? '') : String(children.length)
+		children.push(take(tokens, [...path, name]))
 	}
 	tokens.pop()
-	return h('details', { open: path.length < 1 }, h('summary', label, `${token} ${children.length} ${end}`), children)
+	return { ...field, children }
+}
+
+/** @param {Field | null} field @returns {[pointer: string, token: string][]} */
+const leaves = field => (field ? (field.children?.flatMap(leaves) ?? [[field.pointer, field.token]]) : [])
+
+/** @param {Bytes} blob @param {PayloadOptions} options */
+export function payload(blob, { chart, isUnfolded, before }) {
+	if (typeof blob !== 'string') return h('pre.payload', { tabindex: 0 }, dump(blob.hex))
+	const root = parse(blob)
+	const isMarked = before !== undefined && before !== blob && blob.length <= MARKED_LETTERS_MAX
+	if (!root) return h('pre.payload', { tabindex: 0 }, isMarked ? h('mark', blob) : blob)
+	const earlier = before === undefined ? null : new Map(leaves(parse(before)))
+
+	/** @param {Field} field @returns {Child} */
+	function show({ name, pointer, token, children }) {
+		const label = name !== undefined && h('span.muted', `${name}: `)
+		if (children) {
+			const summary = h('summary', label, `${token} ${children.length} ${ENDS.get(token)}`)
+			return h('details', { key: pointer, open: isUnfolded || !pointer }, summary, children.map(show))
+		}
+		const text = earlier && earlier.get(pointer) !== token ? h('mark', token) : token
+		const props = { type: 'button', title: 'Show as a chart', onclick: () => chart?.(pointer) }
+		return h('div', { key: pointer }, label, chart && /^[-\d]/.test(token) ? h('button.plot', props, text) : text)
+	}
+	return h('div.payload', show(root))
 }
 
 /** @param {string} hex */

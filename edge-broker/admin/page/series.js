@@ -4,9 +4,9 @@
 import { Refusal, ask, shared } from './api.js'
 import { Chart } from './chart.js'
 import { h } from './dom.js'
-import { age, stamp } from './format.js'
+import { age, exact, stamp } from './format.js'
 import { button, choice, problem } from './parts.js'
-import { oneLine } from './payload.js'
+import { shown } from './present.js'
 
 const POINTS_MAX = 2000
 /** After so many further parts of the log, only a click goes on. */
@@ -46,9 +46,12 @@ class Points {
 	isBusy = false
 	/** @type {Refusal | null} */
 	refusal = null
+	/** @type {object | null} */
+	lastAnswer = null
 
 	/** @param {Bounds} from @param {Routes['messages/series']} answer @param {number} since_ms */
 	add(from, answer, since_ms = -Infinity) {
+		this.lastAnswer = answer
 		if (from.before) {
 			this.unread.pop()
 			this.partsLeft--
@@ -85,16 +88,15 @@ class Points {
 export class PayloadChart {
 	points = new Points()
 
-	/** @param {Message} one @param {string} pointer @param {{ since_ms?: number, until_ms?: number }} searched */
-	constructor(one, pointer, { since_ms, until_ms }) {
-		const [mqtt, key] = [oneLine(one.mqtt_topic), one.mqtt_topic ? '' : oneLine(one.key)]
-		this.request = { topic: one.topic, mqtt, key, pointer, withheld: one.withheld }
+	/** @param {Charted} one @param {string} pointer @param {{ since_ms?: number, until_ms?: number }} searched */
+	constructor({ timestamp_ms, ...one }, pointer, { since_ms, until_ms }) {
+		this.request = { ...one, pointer }
 		this.searched = { since_ms, until_ms }
 		this.hasTimes = Boolean(since_ms || until_ms)
-		const hasMessage = (/** @type {string} */ range) => shared.status.time_ms - one.timestamp_ms < RANGES_MS[range]
+		const hasMessage = (/** @type {string} */ range) => shared.status.time_ms - timestamp_ms < RANGES_MS[range]
 		this.range = (!this.hasTimes && ['day', 'week'].find(hasMessage)) || 'searched'
-		const format = (/** @type {number} */ value) => String(Number(value.toPrecision(7)))
-		this.chart = new Chart(mqtt || key || one.topic, [pointer.slice(1)], format, {})
+		const name = pointer.slice(1).replaceAll('~1', '/').replaceAll('~0', '~')
+		this.chart = new Chart(one.mqtt || one.key || one.topic, [name], exact, {})
 	}
 
 	/** Reads the new messages, and then the parts that are missing, for as long as the chart is shown. */
@@ -127,6 +129,7 @@ export class PayloadChart {
 	/** @param {() => void} close */
 	view(close) {
 		const { points } = this
+		shown(points.lastAnswer)
 		const ranges = { hour: 'Hour', day: 'Day', week: 'Week', searched: this.hasTimes ? 'As searched' : 'All' }
 		const choose = (/** @type {string} */ range) => {
 			Object.assign(this, { range, points: new Points() })

@@ -1,11 +1,14 @@
 // The Topics page: sizes, rates and backlogs, the routes that fill the topics, and the Kafka groups that read them.
 
 import { link, shared } from './api.js'
+import * as connect from './connect.js'
 import { h } from './dom.js'
 import { age, bytes, count, counted, rate } from './format.js'
-import { List, Source } from './list.js'
+import { List } from './list.js'
 import { letterTools, retry } from './overview.js'
-import { badge, capital, facts, icon, tabbed, table } from './parts.js'
+import { badge, capital, facts, icon, tabbed } from './parts.js'
+import { Source, shown } from './present.js'
+import { table } from './table.js'
 
 const described = new Source('view/topic')
 
@@ -22,7 +25,7 @@ const isStuck = taken => taken?.state === 'parked' || taken?.state === 'held-up'
 
 /** @param {Rows['view/topics']} one */
 function details(one) {
-	const info = described.answer?.name === one.name ? described.answer : null
+	const info = shown(described.answer)
 	const isReadable = shared.login.levels.includes('messages') && (!one.is_internal || one.name === '_dead_letter')
 	const settings = Object.entries(info?.settings ?? {}).map(([name, value]) =>
 		h('span.chip', h('span.muted', `${name} `), value)
@@ -32,11 +35,12 @@ function details(one) {
 			['Reason', capital(one.worst?.reason ?? '')],
 			['Parked for', one.worst?.parked_ms && age(one.worst.parked_ms)],
 			['Sent to', one.worst && [one.worst.uplink, one.worst.remote_topic].filter(Boolean).join(', as ')],
-			['Size', info && `${counted(info.records, 'message')}, ${bytes(one.stored_bytes)}`],
+			['Stored', info && counted(info.records, 'message')],
 			['Settings', info && settings]
 		]),
 		info &&
 			table(
+				'partitions',
 				[
 					['Partition', part => part.partition],
 					['First offset', part => count(part.start), 'number'],
@@ -63,14 +67,14 @@ const topics = new List('view/topics', {
 	sort: 'name',
 	command: () => 'edge-broker topic list',
 	columns: [
-		['Topic', one => one.name, 'name', 'name'],
+		['Topic', one => one.name, 'name', { sort: 'name' }],
 		['State', state],
 		['Partitions', one => count(one.partitions), 'number wide'],
-		['Size', one => bytes(one.stored_bytes), 'number wide', 'size'],
-		['Messages/s', one => rate(one.in_per_s), 'number wide', 'rate'],
-		['Waiting', one => (one.worst ? count(one.worst.waiting) : '–'), 'number', 'waiting']
+		['Size', one => bytes(one.stored_bytes), 'number wide', { sort: 'size' }],
+		['Messages/s', one => rate(one.in_per_s), 'number wide', { sort: 'rate' }],
+		['Waiting', one => (one.worst ? count(one.worst.waiting) : '–'), 'number', { sort: 'waiting' }]
 	],
-	loadDetails: one => described.load({ filter: one.name }),
+	more: { source: described, name: one => one.name },
 	details
 })
 
@@ -107,14 +111,14 @@ const routes = new List('view/routes', {
 		['MQTT filter', one => one.filter, 'name'],
 		['Topic', one => one.topic, 'name'],
 		['Key', one => one.key, 'name wide'],
-		['Acknowledged at', one => one.ack],
-		['QoS 0', one => (one.store_qos0 ? 'stored' : 'only delivered')],
+		['Acknowledged at', one => one.ack, 'wide'],
+		['QoS 0', one => (one.store_qos0 ? 'stored' : 'only delivered'), 'wraps'],
 		['Priority', one => one.priority ?? '–', 'wide']
 	]
 })
 
 const consumers = new List('view/consumers', {
-	noun: 'groups',
+	noun: 'Kafka groups',
 	none: 'Consumer groups of Kafka clients appear here, with the messages that they have yet to read.',
 	key: one => one.group,
 	command: () =>
@@ -134,7 +138,11 @@ const consumers = new List('view/consumers', {
 export default tabbed({
 	all: [
 		'Topics',
-		{ load: () => topics.load(), command: () => topics.command(), view: () => [letters(), aboutMqtt(), topics.view()] }
+		{
+			load: async () => void (await Promise.all([topics.load(), connect.load(connect.isNew())])),
+			command: () => topics.command(),
+			view: () => [letters(), aboutMqtt(), topics.view(), connect.view(connect.isNew())]
+		}
 	],
 	routes: ['Routes', routes],
 	groups: ['Kafka groups', consumers]

@@ -7,8 +7,37 @@ type Child = import('./dom.js').Tag | Node | string | number | false | null | un
 type Children = { [index: number]: Child; length: number }
 /** Each has an icon of its own, so no state depends on colour. */
 type Tone = 'ok' | 'warn' | 'bad' | 'idle'
-/** Its class is `number`, `name` or `text`, and with `wide` it is left out on a phone. */
-type Column<T> = [title: string, cell: (row: T) => Child, classes?: string, sort?: string]
+/**
+ * Its class is `number`, `name` or `text`. With `wide`, a narrow screen shows it only in the open row, and in the rows
+ * for which `isUrgent` holds.
+ */
+type Column<T> = [title: string, cell: (row: T) => Child, classes?: string, more?: { sort?: string; isUrgent?: (row: T) => boolean }]
+
+interface TableOptions<T> {
+  key?: (row: T) => string
+  /** Shown below the row that is open. */
+  details?: (row: T) => Child
+  sort?: string
+  onsort?: (sort: string) => void
+  ontoggle?: () => void
+}
+
+/** The gateway's run, the visit to the page, and the browser's time, at which an answer was made. */
+type Receipt = { run: string | null; visit: number; made_ms: number }
+
+/** A value in JSON. Its token is `{` or `[` if it has children. */
+type Field = { name?: string; pointer: string; token: string; children?: Field[] }
+
+interface PayloadOptions {
+  /** Is called for a number that the user chooses. */
+  chart?: (pointer: string) => void
+  isUnfolded?: boolean
+  /** The values that differ from this payload are marked. */
+  before?: Bytes
+}
+
+/** The messages that a chart shows, and the time of the one that it begins with. */
+type Charted = { topic: string; mqtt: string; key: string; withheld: boolean; timestamp_ms: number }
 
 type Format = (value: number) => string
 type Point = [ms: number, value: number]
@@ -19,7 +48,7 @@ type AxisRange<Empty = never> = (plot: uPlot, min: number | Empty, max: number |
 type Bounds = { after?: Offsets; before?: LogPosition }
 /** A place in the log, which only the gateway reads. */
 type LogPosition = object
-type ListChange = { filter?: string; sort?: string; skip?: number; open?: string | null }
+type ListChange = { filter?: string; sort?: string; skip?: number }
 
 /** The options of a list. */
 interface Options<T> {
@@ -37,7 +66,8 @@ interface Options<T> {
   tools?: () => Child
   /** Shown below the row that is open. */
   details?: (row: T) => Child
-  loadDetails?: (row: T) => Promise<void>
+  /** What the details need from the gateway, and the name by which it knows the row. */
+  more?: { source: { load(request: object): Promise<void>; forget(): void }; name: (row: T) => string }
 }
 
 type Level = 'view' | 'messages' | 'act'
@@ -60,9 +90,29 @@ interface Login {
   takes_passwords: boolean
 }
 
+interface Terminal { flags: string; file: string; has_file: boolean }
+
+interface Listener {
+  scheme: string
+  host: string | null
+  port: number
+  is_local: boolean
+  access: string
+  needs_password: boolean
+  needs_certificate: boolean
+}
+
+interface LastMessage {
+  /** The request for the whole payload. */
+  place: { topic?: string }
+  timestamp_ms: number
+  value: Bytes
+  value_bytes: number
+}
+
 interface Quota { messages_per_s?: number; publish_bytes_per_s?: number; fetch_bytes_per_s?: number; connections?: number }
 
-interface Alarm { code: string; about: string; since_ms: number; message: string; tries: number; fix: string }
+interface Alarm { code: string; about: string; uplink?: string; since_ms: number; message: string; tries: number; fix: string }
 
 interface Uplink {
   name: string
@@ -97,6 +147,7 @@ interface Rule {
   expired: number
   publish: string
   source_forwarded: boolean
+  reasons: string[]
   warnings: string[]
 }
 
@@ -124,7 +175,7 @@ interface Status {
   time_ms: number
   clock: { trusted: boolean }
   doors: { kafka: string[] }
-  devices: { connected: number; sessions_away: number; refused: number; connections_refused: number }
+  devices: { connected: number; sessions_away: number; refused: number; connections_refused: number; id_conflicts: number }
   device_door: { connected: number; refused: number }
   serial_lines?: { path: string; up: boolean; problem?: string }[]
   log: { bytes_used: number; bytes_max: number; oldest_age_ms?: number }
@@ -154,7 +205,7 @@ interface Status {
     last_reload?: { time_ms: number; outcome: string }
   }
   backup?: { time_ms: number; bytes: number; state_only: boolean }
-  totals: { in_per_s: number; alarms: number; ledger_entries: number }
+  totals: { in_per_s: number; alarms: number; ledger_entries: number; has_messages: boolean }
 }
 
 interface Message {
@@ -186,7 +237,7 @@ interface Branch {
   path: string
   depth: number
   below: number
-  last: { timestamp_ms: number; value: Bytes; value_bytes: number; retained: boolean } | null
+  last: { timestamp_ms: number; value: Bytes; value_bytes: number; skipped_bytes: number; retained: boolean; unstored: boolean } | null
 }
 
 interface Earlier {
@@ -214,17 +265,26 @@ interface Rows {
     protocol: string
     connected_ms: number
     messages_in: number
+    in_per_s: number
     messages_out: number
     held_bytes?: number
     is_throttled: boolean
   }
-  'view/sessions': { client: string; subscriptions: number; waiting: number; more_may_wait: boolean } & (
+  'view/sessions': {
+    client: string
+    subscriptions: number
+    waiting: number
+    more_may_wait: boolean
+    expired: number
+    more_may_have_expired: boolean
+  } & (
     | { state: 'connected' }
     | { state: 'away'; away_ms: number; ends_in_ms: number | null }
     | { state: 'shared'; sessions: number; connected: number }
   )
   'view/subscriptions': { filter: string; qos: number }
   'view/gone': {
+    door: string
     time_ms: number
     client: string
     user?: string
@@ -267,7 +327,8 @@ interface Rows {
 }
 
 type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
-  status: { status: Status; login: Login }
+  status: { status: Status; login: Login; terminal: Terminal | null }
+  connect: { listener: Listener | null }
   history: Record<'elapsed_s' | 'in_per_s' | 'out_per_s' | 'waiting' | 'ack_ms' | 'disk_bytes', (number | null)[]> & {
     delivered_per_s: number[]
     zero_ms: number
@@ -281,10 +342,11 @@ type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
     settings: Record<string, string>
     partitions: { partition: number; start: number; committed_end: number; forwarded?: number }[]
   }
-  'view/doctor': { time_ms: number; examination: { lines: Check[] } | null }
+  'view/doctor': { examination: { lines: Check[] } | null }
   'messages/search': Found<Message>
   'messages/series': Found<Point> & { step_ms: number }
-  'messages/tree': Page<Branch> & { cut: boolean }
+  'messages/tree': Page<Branch> & { cut: boolean; fields_cut: boolean; unstored: string[] }
+  'messages/last': { last: LastMessage | null; unstored: boolean }
   'act/retry': { topic: string }
   'act/seen': object
   'act/kick': { clients: number; sessions: number }
@@ -294,6 +356,7 @@ type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
 
 declare class uPlot {
   constructor(options: object, data: (number | null)[][], parent: HTMLElement)
+  data: Series
   ctx: CanvasRenderingContext2D
   bbox: { top: number; height: number }
   valToPos(value: number, scale: string, inCanvasPixels: boolean): number

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  GET  /, /app.js …      the files of the page                 everybody
-//!  POST api/…             status, history, login, logout        everybody
+//!  POST api/…             status, history, connect, login …     everybody
 //!  POST api/view/…        lists without payloads                $admin/view
 //!  POST api/messages/…    payloads that the user may read       $admin/messages
 //!  POST api/act/…         the five actions                      $admin/act and admin.actions
@@ -11,13 +11,19 @@
 //! JSON, which a page from another origin cannot send without CORS. The page's sources are in the
 //! folder `page`.
 //!
+//! Each answer names the gateway's run in the header `x-edge-run`, and a result of `doctor` has its
+//! `age_ms`. The page drops or greys answers by these two.
+//!
 //! The page polls, because polling works through any proxy and costs nothing while no page is open.
 //! It consists of plain ES modules with a small renderer, so the build needs no Node.js and all
-//! files fit into 180 kB.
+//! files fit into 200 kB.
 
 mod actions;
+mod connect;
+mod fields;
 mod files;
 mod history;
+mod last;
 mod lists;
 mod login;
 mod messages;
@@ -27,17 +33,20 @@ mod tree;
 mod visitor;
 mod words;
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use door::{Tls, background, lock, within};
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap};
+use hyper::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
+use serde::Serialize;
 use serde_json::{Value, json};
 use smol::future::Boxed;
 use smol::lock::{Mutex as AsyncMutex, Semaphore};
 
+pub use self::connect::access_note;
 pub use self::files::{file, protect};
 use self::history::{Columns, History, HistoryRequest};
 use self::login::Logins;
@@ -71,10 +80,24 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 /// uplinks' servers.
 const EXAMINATION_AGE_MAX: Duration = Duration::from_secs(60);
 
+/// What the page needs to print commands for this gateway.
+#[derive(Serialize)]
+pub struct Terminal {
+    /// The flags by which a command finds this gateway, each after a space.
+    pub flags: String,
+    /// The configuration file that a reload reads.
+    pub file: String,
+    /// Whether the gateway runs with that file. If not, it has yet to be created.
+    pub has_file: bool,
+}
+
 /// Callbacks for information that only the main binary's crate has. `serve` provides them.
 pub trait Program: Send + Sync {
     /// Every key of the running configuration, with the source of its value.
     fn settings(&self) -> Vec<Setting>;
+
+    /// How commands reach this gateway.
+    fn terminal(&self) -> Terminal;
 
     /// Adds details to a report that only users with access to the data folder may see.
     fn explain(&self, report: &mut Report);
@@ -100,6 +123,8 @@ pub struct Visit {
 /// The state of the dashboard, all of it in memory.
 pub struct Dashboard {
     begun: Instant,
+    /// Tells this process from the one before a restart.
+    run: HeaderValue,
     program: OnceLock<Arc<dyn Program>>,
     logins: Logins,
     history: Mutex<History>,
@@ -112,6 +137,7 @@ impl Dashboard {
     pub fn new() -> Dashboard {
         Dashboard {
             begun: Instant::now(),
+            run: RandomState::new().hash_one(door::wall_ms()).into(),
             program: OnceLock::new(),
             logins: Logins::new(),
             history: Mutex::default(),
@@ -192,13 +218,16 @@ impl Dashboard {
             let (dashboard, app) = (self.clone(), app.clone());
             let examine = async move {
                 let found = dashboard.doctor(&app, Value::Null).await;
-                let answer = json!({ "time_ms": door::wall_ms(), "examination": found });
-                *last = Some((Instant::now(), answer));
+                *last = Some((Instant::now(), found));
             };
             background::spawn(examine).detach();
             last = self.examination.lock_arc().await;
         }
-        last.clone().map(|(_, found)| found).unwrap_or_default()
+        let answer = |(at, found): &(Instant, Value)| {
+            let age_ms = at.elapsed().as_millis() as u64;
+            json!({ "age_ms": age_ms, "examination": found })
+        };
+        last.as_ref().map(answer).unwrap_or_default()
     }
 
     async fn report(&self, app: &App) -> Arc<Report> {
@@ -236,7 +265,9 @@ impl Dashboard {
             }
             None => Box::pin(self.answer_public(visit, name, &headers, &body)).await?,
         };
-        Ok(files::json(&answer, headers.get(ACCEPT_ENCODING)))
+        let mut response = files::json(&answer, headers.get(ACCEPT_ENCODING));
+        (response.headers_mut()).insert("x-edge-run", self.run.clone());
+        Ok(response)
     }
 
     /// Checks that the caller is logged in with the required `level`. Returns `None` for a route
@@ -278,7 +309,13 @@ impl Dashboard {
                     }
                     Err(starting) => lists::overview(starting),
                 };
-                Ok(json!({ "status": status, "login": self.logins.describe(visit, headers) }))
+                let login = self.logins.describe(visit, headers);
+                let terminal = self.program.get().map(|program| program.terminal());
+                Ok(json!({ "status": status, "login": login, "terminal": terminal }))
+            }
+            "connect" => {
+                let is_logged_in = self.logins.visitor(visit, headers).is_some();
+                Ok(json!({ "listener": connect::describe(running(visit)?, is_logged_in) }))
             }
             "history" => Ok(json!(self.history(&parse(body)?))),
             "login" => {
@@ -354,6 +391,7 @@ impl Dashboard {
                 "search" => messages::search(&app, &visitor, parse(&body)?).await,
                 "series" => messages::series(&app, &visitor, parse(&body)?).await,
                 "retained" => messages::retained(&app, &visitor, &parse(&body)?).await,
+                "last" => last::answer(&app, &visitor, parse(&body)?).await,
                 "tree" => tree::answer(&app, &visitor, parse(&body)?).await,
                 _ => Err(no_route(&name)),
             }

@@ -37,7 +37,7 @@ pub mod verify;
 
 pub use app::{App, Handles};
 pub use commands::is_mqtt_name;
-pub use dashboard::Program;
+pub use dashboard::{Program, Terminal, access_note};
 pub use parts::{Current, Facts, Part, Parts, RulesPart, Snapshot, Stage};
 pub use rule_reasons::rule_reasons;
 pub use server::{Admin, AdminSettings, Prepared, StartupGate};

@@ -3,14 +3,13 @@
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
-use admin::App;
 use admin::api::SettingSource;
 use admin::report::Doors;
+use admin::{App, access_note};
 use alarm_codes::AlarmCode;
-use door::{Anonymous, ClientCertificate, Tls};
+use door::Anonymous;
 use edge_site::state::INCARNATION_JUMP;
 use edge_site::{OpenReport, SiteStatus, node_id};
 use host::machine;
@@ -131,29 +130,6 @@ fn new_identity(opened: &OpenReport) -> Option<String> {
 /// The alarm raised if the filesystem is read-only or the log cannot be applied. In the latter
 /// case, the log's contents and the uplinks' backlog are unknown.
 const READ_ONLY: &str = AlarmCode::StorageReadOnly.as_str();
-
-/// Describes which clients may connect to a listener.
-fn access_note(
-    address: Option<SocketAddr>,
-    tls: Option<&Arc<Tls>>,
-    (anonymous, certificate): (Anonymous, Option<ClientCertificate>),
-) -> String {
-    if let Some(fault) = tls.and_then(|tls| tls.fault()) {
-        return format!("closed until this is fixed: {fault}");
-    }
-    let is_loopback = address.is_none_or(|address| address.ip().is_loopback());
-    let others = match anonymous {
-        Anonymous::No => "every client must log in",
-        _ if is_loopback => "this machine only",
-        Anonymous::Yes => "open to everyone, without a login",
-        Anonymous::Auto | Anonymous::Loopback => "other machines must log in",
-    };
-    match certificate {
-        None => others.into(),
-        Some(ClientCertificate::Required) => "clients with a certificate".into(),
-        Some(ClientCertificate::Optional) => format!("clients with a certificate; {others}"),
-    }
-}
 
 /// Formats a bound URL or address for use by a client. A wildcard address is replaced with a
 /// reachable host, and shown in brackets after it.

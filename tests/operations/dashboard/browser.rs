@@ -1,7 +1,8 @@
 //! The page in a headless Chromium. The steps are in the scripts beside this file.
 
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use test_support::gateway::Gateway;
@@ -13,15 +14,36 @@ use super::{link, with_actions};
 /// Stays text as a client id, a topic, a payload and a filter.
 const HOSTILE: &str = "<script>alert(1)</script><img src=x onerror=alert(2)>\u{1b}[2J";
 
-/// Runs a script with its input, and returns what it prints.
-pub fn run(script: &str, input: &Value) -> Value {
+fn node(script: &str, input: &Value) -> Command {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/operations/dashboard");
     // `tests/run` installs this one if the machine's own is too old for Playwright.
     let newer = tools::folder().join("node/bin/node");
     let mut node = Command::new(if newer.exists() { newer } else { "node".into() });
     node.arg(folder.join(script)).arg(input.to_string());
     node.env("NODE_PATH", tools::installed("playwright/node_modules"));
-    serde_json::from_str(&tools::stdout_of(&mut node)).unwrap()
+    node
+}
+
+/// Runs a script with its input, and returns what it prints.
+pub fn run(script: &str, input: &Value) -> Value {
+    serde_json::from_str(&tools::stdout_of(&mut node(script, input))).unwrap()
+}
+
+/// Runs a script, and lets `act` carry out each step that it orders with `order(...words)`.
+pub fn converse(script: &str, input: &Value, mut act: impl FnMut(&[&str])) {
+    let mut command = node(script, input);
+    let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut replies = child.stdin.take().unwrap();
+    for line in BufReader::new(child.stdout.take().unwrap()).lines() {
+        if let Ok(words) = serde_json::from_str::<Vec<String>>(&line.unwrap()) {
+            act(&Vec::from_iter(words.iter().map(String::as_str)));
+            writeln!(replies).unwrap();
+        }
+    }
+    let ended = child.wait_with_output().unwrap();
+    let errors = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.success(), "{script}: {errors}");
 }
 
 /// The alarms on the Overview at each URL or link, each as `CODE message fix`.
@@ -29,7 +51,7 @@ pub fn overview_alarms(urls: &[String]) -> Vec<Vec<String>> {
     serde_json::from_value(run("alarms.js", &json!(urls))).unwrap()
 }
 
-fn url(gateway: &Gateway) -> String {
+pub(super) fn url(gateway: &Gateway) -> String {
     format!("http://{}/", gateway.http())
 }
 
@@ -108,6 +130,7 @@ fn the_table_of_rules_shows_what_passed_and_their_faults_and_warnings() {
         "|1|1|0|0|0|0|–|1|0",
         "fast|Its source mqtt is forwarded",
         "lost|Its source rwa does not exist",
+        "act|1 message skipped: not JSON",
     ];
     test_support::assert_contains_all(rows.as_str().unwrap(), &expected);
 }
@@ -120,7 +143,7 @@ fn the_first_view_is_small_and_polls_disturb_nothing() {
     let outcome = run("polls.js", &json!({ "link": link(&gateway) }));
     let bytes = outcome["first_view_bytes"].as_u64().unwrap();
     // A gateway that has run for an hour sends 720 points more, in about 6,600 bytes.
-    assert!((20_000..=60_000 - 7000).contains(&bytes), "{bytes} bytes");
+    assert!((20_000..=70_000 - 7000).contains(&bytes), "{bytes} bytes");
     proved!("the first view of the dashboard takes {bytes} bytes on the wire");
 }
 

@@ -17,14 +17,15 @@ async function watchCharts() {
  * It runs in the page, because a request that Playwright intercepts takes up to a second on busy cores.
  * Each answer waits for a timer, or the page would draw all of them within one click and block its polls.
  */
-function pretendEndlessLog() {
+async function pretendEndlessLog() {
+  const { shared } = await import('./api.js')
   const { fetch } = window
   const before = { frame: 1e9, partition: { topic: '0'.repeat(32), partition: 0 }, offset: 0 }
   const endless = { items: [], before, after: { mqtt: [1e9] }, step_ms: 0 }
   window.fetch = async (url, options) => {
     if (!url.endsWith('/series')) return fetch(url, options)
     await new Promise((resume) => setTimeout(resume))
-    return { ok: true, json: async () => ({ ...endless, complete: 'after' in JSON.parse(options.body) }) }
+    return Response.json({ ...endless, complete: 'after' in JSON.parse(options.body) }, { headers: { 'x-edge-run': shared.run } })
   }
   return () => void (window.fetch = fetch)
 }

@@ -2,10 +2,10 @@
 
 use edge_site::{Compression, Header, Record};
 use serde_json::{Value, json};
-use test_support::gateway::{Gateway, Setup, ask_on};
+use test_support::gateway::{Gateway, Setup, ask_on, program};
 use test_support::mqtt::Hello;
 use test_support::raw_kafka::topics::{batch_of, record};
-use test_support::{picture, proved, scratch};
+use test_support::{assert_contains, picture, proved, scratch, tools};
 
 use super::{browser, link, user};
 
@@ -140,7 +140,9 @@ fn the_admin_of_init_sees_disabled_actions_and_their_steps_allow_them() {
     };
     std::fs::write(&file, edited).unwrap();
     for command in commands {
-        gateway.command(&command.replace("edge-broker ", "").replace('\'', ""));
+        assert_contains(&command, &format!("--config {}", file.display()));
+        let words = command.split(' ').skip(1).map(|it| it.trim_matches('\''));
+        tools::stdout_of(program().args(words));
     }
     input["is_allowed"] = true.into();
     browser::run("steps.js", &input);

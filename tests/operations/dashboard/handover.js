@@ -29,7 +29,7 @@ run(async ({ url, passwords }, open) => {
     await logIn('anna')
     for (const [place, text] of [
       ['messages', 'home/temp'],
-      ['messages/retained', 'may not subscribe'],
+      ['messages/retained', 'home/temp'],
     ]) {
       await go(place)
       await page.locator('[data-page=messages]').waitFor()

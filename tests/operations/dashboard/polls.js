@@ -30,7 +30,7 @@ async function keepsWhatTheUserHolds(page) {
 async function greysWithoutAnAnswer(page) {
   page.expected.push('ERR_FAILED')
   await page.route('**/api/**', (route) => route.abort())
-  await page.getByText(/The figures below are \d+\ss old/).waitFor()
+  await page.getByText(/These figures are \d+\s(s|min) old/).waitFor()
   await page.locator('.stale').getByText('press-060').waitFor()
   await page.unrouteAll()
   await page.getByRole('heading', { name: 'All is well' }).waitFor()

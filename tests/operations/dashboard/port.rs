@@ -134,7 +134,7 @@ fn the_files_are_small_compressed_and_asked_for_again_by_their_tag() {
         );
         assert_eq!((again.status, again.body.len()), (304, 0));
     }
-    assert!((50_000..=180_000).contains(&total), "{total} bytes");
+    assert!((50_000..=200_000).contains(&total), "{total} bytes");
     assert_eq!(tab.send("GET /../Cargo.toml", "", "").status, 404);
     proved!("the files of the dashboard have {total} bytes");
 }

@@ -26,6 +26,7 @@ fn routes() -> Vec<(String, Value)> {
         ("messages/series", json!({})),
         ("messages/tree", json!({})),
         ("messages/retained", json!({})),
+        ("messages/last", json!({ "mqtt": "recipe" })),
         (
             "messages/payload",
             json!({ "topic": "mqtt", "partition": 0, "offset": 0 }),
@@ -186,7 +187,13 @@ fn payloads_are_those_that_the_user_would_get_as_a_client() {
     assert_eq!(column(&tree, "path"), ["hall", "hall/t"]);
     let retained = tab.ok("messages/retained", &json!({ "filter": "hall/#" }));
     assert_eq!(column(&retained, "payload_begins"), ["21"]);
-    assert_eq!(tab.ask("messages/retained", &json!({})).0, 403);
+    let own = tab.ok("messages/retained", &json!({}));
+    assert_eq!((&own, &own["total"]), (&retained, &json!(1)));
+    let last = |mqtt| tab.ok("messages/last", &json!({ "mqtt": mqtt }))["last"]["value"].take();
+    assert_eq!(
+        [last("hall/t"), last("hall/pay")],
+        [json!("21"), Value::Null]
+    );
     let denied = json!({ "topic": "mqtt", "partition": 0, "offset": 1 });
     let all = operator(&gateway);
     for denied in [denied, json!({ "retained": "hall/pay" })] {

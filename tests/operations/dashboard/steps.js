@@ -26,7 +26,7 @@ run(async ({ url, password, is_allowed }, open) => {
     const steps = await stepsOf('Publish…')
     await openClient()
     // Disconnecting needs no right to any topic.
-    assert.equal(`${await stepsOf('Disconnect…')} --publish '#'`, String(steps))
+    assert.equal(String(await stepsOf('Disconnect…')), String(steps).replace(" --publish '#'", ''))
     return steps
   }
   await button('Publish…').click()

@@ -26,7 +26,8 @@ static FILES: &[(&str, &[u8])] = files!(
     "index.html" "icon.svg" "style.css"
     "app.js" "api.js" "dom.js" "format.js" "parts.js" "chart.js" "list.js" "payload.js"
     "overview.js" "clients.js" "topics.js" "messages.js" "series.js" "gateway.js"
-    "tree.js" "opened.js" "dialogs.js"
+    "tree.js" "opened.js" "dialogs.js" "present.js" "table.js" "connect.js" "watch.js"
+    "retained.js" "rules.js"
     "uplot/uPlot.iife.min.js" "uplot/uPlot.min.css"
 );
 

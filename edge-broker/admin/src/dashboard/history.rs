@@ -40,7 +40,7 @@ pub struct Columns {
     /// Records through all uplinks together.
     out_per_s: Vec<f64>,
     /// The peak backlog within each step, summed over all uplinks.
-    waiting: Vec<f64>,
+    waiting: Vec<u32>,
     /// The 99th percentile of the acknowledgement latency. `None` if nothing was acknowledged.
     ack_ms: Vec<Option<f64>>,
     disk_bytes: Vec<f64>,
@@ -55,7 +55,7 @@ struct Point {
     in_per_s: f32,
     delivered_per_s: f32,
     out_per_s: f32,
-    waiting: f32,
+    waiting: u32,
     ack_ms: Option<f32>,
     disk_bytes: f32,
 }
@@ -107,7 +107,7 @@ impl History {
             in_per_s: column(|point| point.in_per_s),
             delivered_per_s: column(|point| point.delivered_per_s),
             out_per_s: column(|point| point.out_per_s),
-            waiting: column(|point| point.waiting),
+            waiting: points.clone().map(|point| point.waiting).collect(),
             ack_ms: points.clone().map(|it| it.ack_ms.map(round)).collect(),
             disk_bytes: column(|point| point.disk_bytes),
             earlier: match request.after_s {
@@ -125,7 +125,7 @@ impl Series {
         let waiting: u64 = report.uplinks.iter().map(|it| it.waiting).sum();
         sums.in_per_s += in_per_s(report) as f32;
         sums.out_per_s += forwards.map(|it| it.out_per_s).sum::<f64>() as f32;
-        sums.waiting = sums.waiting.max(waiting as f32);
+        sums.waiting = sums.waiting.max(waiting.try_into().unwrap_or(u32::MAX));
         *samples += 1;
     }
 
@@ -160,7 +160,8 @@ pub fn in_per_s(report: &Report) -> f64 {
     report.spool_in_per_s.map_or(logged, |it| it.max(logged))
 }
 
-/// Rounds to three significant digits, which is enough for a chart and halves the response size.
+/// Rounds to three significant digits, which is enough for a rate or a size and halves the response
+/// size.
 fn round(value: f32) -> f64 {
     format!("{value:.2e}").parse().unwrap_or_default()
 }
@@ -191,7 +192,7 @@ mod tests {
             (hour.delivered_per_s[9], day.delivered_per_s[9]),
             (3.0, 3.0)
         );
-        assert_eq!((day.waiting[9], day.ack_ms[9]), (12_300.0, None));
+        assert_eq!((day.waiting[9], day.ack_ms[9]), (12_345, None));
         assert_eq!(ask(false, Some(172_790)).elapsed_s, [172_795, 5]);
         let held: usize = history.series.iter().map(|it| it.points.capacity()).sum();
         assert!(held * size_of::<Point>() < 200_000);

@@ -10,21 +10,22 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use door::rights::{Action, Resource};
 use edge_site::{LETTERS, LogPosition, OnDamage, Topic, TopicId, TopicPartition, Unpacked};
-use history::{Direction, Filter, Found, Pointer, Reader, go_on_if};
+use history::{Direction, Filter, Found, Pointer, Reader, Snapshot, go_on_if};
 use hyper::StatusCode;
 use routes::View;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::peaks::{Peaks, Point};
-use super::ROWS_MAX;
 use super::lists::PageRequest;
 use super::visitor::Visitor;
 use super::words::Words;
+use super::{ROWS_MAX, fields};
 use crate::App;
-use crate::api::ListRequest;
+use crate::api::RetainedMessage;
 use crate::commands::{self, clients};
 use crate::http::Refused;
 use crate::record::Blob;
@@ -41,7 +42,7 @@ type Offsets = BTreeMap<String, Vec<i64>>;
 const TEXT_BYTES_MAX: usize = 256;
 
 /// The length at which a payload is truncated in a list.
-const LISTED_BYTES_MAX: usize = 1000;
+pub const LISTED_BYTES_MAX: usize = 1000;
 
 /// A retained message cannot be read while the gateway catches up with its site.
 const RETAINED_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -166,19 +167,33 @@ impl SearchRequest {
         check_filter(&self.mqtt)
     }
 
-    /// The MQTT topics that can match, so that the indexes skip the others.
-    fn filter(&self, words: &Words) -> Option<Filter> {
+    /// The MQTT topics that can match, so that the indexes skip the others. In older messages,
+    /// fields are searched only on the topics whose last value has them.
+    async fn filter(
+        &self,
+        snapshot: &Snapshot,
+        words: &Words,
+        visitor: &Visitor,
+    ) -> Result<Option<Filter>, Refused> {
         if !self.mqtt.is_empty() {
-            return Some(Filter::of_search(&self.mqtt));
+            return Ok(Some(Filter::of_search(&self.mqtt)));
         }
+        if words.is_empty() || self.after.is_some() {
+            return Ok(None);
+        }
+        let by_field = fields::find(snapshot, words, visitor, visitor.topics()).await?;
+        let by_field: HashSet<Bytes> = by_field.topics.into_iter().map(|it| it.0).collect();
         let words = words.clone();
-        (!words.is_empty()).then(|| Filter::new(move |topic| words.are_in(topic)))
+        let is_wanted = move |topic: &[u8]| words.are_in(topic) || by_field.contains(topic);
+        Ok(Some(Filter::new(is_wanted)))
     }
 
     /// Like a filter, words find a rule's output only if the search names its topic of the log.
     fn has_words(&self, words: &Words, view: &View<'_>) -> bool {
         let is_eligible = view.rule().is_none() || !self.topic.is_empty();
-        words.is_empty() || is_eligible && view.topic().is_some_and(|it| words.are_in(it))
+        let payload = view.record.value.unwrap_or_default();
+        let has_words = |topic| words.are_in(topic) || words.find_field(topic, payload).is_some();
+        words.is_empty() || is_eligible && view.topic().is_some_and(has_words)
     }
 
     fn matches(&self, view: &View<'_>) -> bool {
@@ -278,13 +293,14 @@ async fn find<M: Matches>(
     let topics = topics(app, &query.topic)?;
     let (history, ends) = (app.broker.history(), ends(app, &topics));
     let snapshot = history.snapshot().await.map_err(Refused::unavailable)?;
+    let filter = query.filter(&snapshot, &words, visitor).await?;
     let offsets = |topic: &Topic, tp| -> Range<i64> {
         let start = query.after.as_ref().map(|it| offset_in(it, topic, tp));
         start.unwrap_or(0)..offset_in(&ends, topic, tp)
     };
     let records = (snapshot.records(|topic| ends.contains_key(&*topic.name)))
         .at_offsets(offsets)
-        .matching(query.filter(&words))
+        .matching(filter)
         .within(query.since_ms, query.until_ms);
     let bytes_max = (query.after.as_ref()).map_or(SEARCH_BYTES_MAX, |_| FOLLOW_BYTES_MAX);
     let mut search = Box::new(Search {
@@ -386,25 +402,30 @@ async fn logged_payload(
     Ok(view.map(|it| it.record.value.unwrap_or_default().to_vec()))
 }
 
-/// The retained messages of a filter that the visitor may subscribe to.
+/// The retained messages of a filter, as far as the visitor may subscribe to their topics.
 pub async fn retained(app: &App, visitor: &Visitor, query: &PageRequest) -> Result<Value, Refused> {
-    let pattern = Some(query.filter.as_str()).filter(|filter| !filter.is_empty());
-    let pattern = pattern.unwrap_or("#").to_owned();
-    if !visitor.allows(Action::Read, Resource::Filter(pattern.as_bytes())) {
-        let text = format!("{visitor} may not subscribe to all of {pattern:.256?}");
-        let refused = Refused::new(StatusCode::FORBIDDEN, text);
-        return Err(refused.fix("enter a filter that one of its rules allows"));
-    }
-    let listing = ListRequest {
-        pattern,
-        count_max: query.skip.saturating_add(ROWS_MAX),
-        ..ListRequest::default()
+    let filter = Some(query.filter.trim()).filter(|filter| !filter.is_empty());
+    let filter = filter.unwrap_or("#");
+    check_filter(filter)?;
+    let rows = query.skip..query.skip.saturating_add(ROWS_MAX).min(clients::ITEMS_MAX);
+    let reads = |resource| visitor.allows(Action::Read, resource);
+    let topics = filter.as_bytes();
+    // A whole list reads its neighbouring messages together.
+    let mut listed = if reads(Resource::Filter(topics)) && reads(Resource::Records(topics)) {
+        let mut listed = app.broker.retained(filter, rows.end).await;
+        listed.rows.drain(..rows.start.min(listed.rows.len()));
+        listed
+    } else {
+        let readable = visitor.topics();
+        let is_visible = |topic: &[u8]| readable.matches(topic);
+        app.broker.retained_among(filter, &is_visible, rows).await
     };
-    let mut list = clients::retained(app, listing).await?;
-    list.items.drain(..query.skip.min(list.items.len()));
-    list.items
-        .retain(|it| visitor.allows(Action::Read, Resource::Topic(it.topic.as_bytes())));
-    Ok(json!(list))
+    // The rights may have changed meanwhile.
+    let readable = visitor.topics();
+    listed
+        .rows
+        .retain(|it| readable.matches(it.topic.as_bytes()));
+    Ok(json!(clients::list::<_, RetainedMessage>(listed)))
 }
 
 /// Formats a record as `tail --json` does, adding its MQTT topic and the full size of its payload.

@@ -10,13 +10,14 @@ use bytes::Bytes;
 use door::rights::{Action, Resource};
 use history::{Filter, Found, LastValues};
 use mqtt_door::message::Message;
+use routes::Routes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::ROWS_MAX;
 use super::messages::{self, truncated};
 use super::visitor::Visitor;
 use super::words::Words;
+use super::{ROWS_MAX, fields};
 use crate::App;
 use crate::http::Refused;
 use crate::record::Blob;
@@ -37,7 +38,8 @@ const SEPARATOR: &str = "\0";
 pub struct TreeRequest {
     /// An MQTT filter, or "".
     filter: String,
-    /// With [`Words`], the rows are the topics that contain them, without branches.
+    /// With [`Words`], the rows are the topics that have them in their name or in the names of
+    /// their fields, without branches.
     words: String,
     /// The branches whose children are listed.
     open: HashSet<String>,
@@ -49,7 +51,11 @@ pub struct TreeRequest {
 struct LastValue {
     /// Whether this value was published with the retain flag.
     retained: bool,
+    /// Whether there may be a newer value, which its route has delivered without storing it.
+    unstored: bool,
     timestamp_ms: i64,
+    /// The bytes of the payload before `value`.
+    skipped_bytes: usize,
     value: Blob,
     value_bytes: u64,
 }
@@ -82,15 +88,15 @@ struct Tree {
 pub async fn answer(app: &App, visitor: &Visitor, query: TreeRequest) -> Result<Value, Refused> {
     messages::check_filter(&query.filter)?;
     let words = Words::parse(&query.words)?;
-    let (is_flat, filter, reader) = (!words.is_empty(), query.filter, visitor.clone());
-    let filter = Filter::new(move |name| {
-        (filter.is_empty() || door::fits(filter.as_bytes(), name, |_| ()))
-            && words.are_in(name)
-            && reader.allows(Action::Read, Resource::Topic(name))
+    let (wanted, readable) = (query.filter, visitor.topics());
+    let among = Filter::new(move |name| {
+        (wanted.is_empty() || door::fits(wanted.as_bytes(), name, |_| ())) && readable.matches(name)
     });
+    let (typed, named) = (words.clone(), among.clone());
+    let by_name = Filter::new(move |name| typed.are_in(name) && named.matches(name));
     let snapshot = app.broker.history().snapshot().await;
     let snapshot = snapshot.map_err(Refused::unavailable)?;
-    let mut values = snapshot.last_values(filter.clone(), Bytes::new());
+    let mut values = snapshot.last_values(by_name, Bytes::new());
     let mut tree = Tree::default();
     while !values.is_done() && tree.topics.len() < TOPICS_MAX {
         for (topic, place) in values.next_places().await.map_err(Refused::unavailable)? {
@@ -98,44 +104,78 @@ pub async fn answer(app: &App, visitor: &Visitor, query: TreeRequest) -> Result<
         }
     }
     tree.is_truncated |= !values.is_done();
+    let by_field = fields::find(&snapshot, &words, visitor, among.clone()).await?;
+    for (topic, place) in by_field.topics {
+        tree.set(&topic, Some(Place::Logged(place)));
+    }
     for message in app.broker.retained_in_memory() {
-        let topic = message.publish.topic.clone();
-        if filter.matches(&topic) {
-            let has_value = !message.publish.payload.is_empty();
-            tree.set(&topic, has_value.then_some(Place::Memory(message)));
+        let (topic, payload) = (&message.publish.topic, &message.publish.payload);
+        let has_words = || words.are_in(topic) || words.find_field(topic, payload).is_some();
+        if among.matches(topic) {
+            let is_shown = !payload.is_empty() && has_words();
+            tree.set(topic, is_shown.then(|| Place::Memory(message.clone())));
         }
     }
-    let rows = if is_flat {
-        tree.flat_rows()
-    } else {
+    let rows = if words.is_empty() {
         tree.rows(&query.open)
+    } else {
+        tree.flat_rows()
     };
+    let routes = app.broker.routes_now()();
     let shown = Vec::from_iter(rows.iter().skip(query.skip).take(ROWS_MAX));
-    let items = with_values(&shown, &mut values, visitor.clone()).await?;
-    Ok(json!({ "total": rows.len(), "items": items, "cut": tree.is_truncated }))
+    let items = with_values(&shown, &mut values, visitor, &words, &routes).await?;
+    Ok(json!({
+        "total": rows.len(),
+        "items": items,
+        "cut": tree.is_truncated,
+        "fields_cut": by_field.is_cut,
+        "unstored": unstored_filters(&routes, visitor, &words),
+    }))
+}
+
+/// The filters of the routes whose messages may be missing from the tree, because they are only
+/// delivered.
+fn unstored_filters(routes: &Routes, visitor: &Visitor, words: &Words) -> Vec<String> {
+    let unstored = routes.summaries("").into_iter().filter(|it| !it.store_qos0);
+    let filters = unstored.map(|route| route.filter).filter(|filter| {
+        words.are_in(filter) && visitor.allows(Action::Read, Resource::PartOf(filter))
+    });
+    let filters = filters.map(|filter| String::from_utf8_lossy(filter).into_owned());
+    filters.take(ROWS_MAX).collect()
 }
 
 /// Reads the values of some rows.
 async fn with_values(
     rows: &[&Row<'_>],
     values: &mut LastValues,
-    visitor: Visitor,
+    visitor: &Visitor,
+    words: &Words,
+    routes: &Routes,
 ) -> Result<Vec<Value>, Refused> {
     let logged = rows.iter().filter_map(|row| match row.last? {
         Place::Logged(place) => Some(*place),
         Place::Memory(_) => None,
     });
+    let (visitor, typed) = (visitor.clone(), words.clone());
     let convert = move |found: &Found<'_>| {
-        let reads = |resource: Resource<'_>| visitor.allows(Action::Read, resource);
-        let value = LastValue::new(found.payload(), found.time_ms, found.view.is_retained());
-        found.view.may_be_read(false, &reads).then_some(value)
+        let value = LastValue {
+            retained: found.view.is_retained(),
+            ..LastValue::new(found.mqtt_topic(), found.payload(), found.time_ms, &typed)
+        };
+        visitor.may_get(found.view).then_some(value)
     };
     let read = values.read(logged.collect(), convert).await;
     let mut read = read.map_err(Refused::unavailable)?.into_iter();
     let items = rows.iter().map(|row| {
         let last = row.last.and_then(|place| match place {
-            Place::Logged(_) => read.next()?,
-            Place::Memory(it) => Some(LastValue::new(&it.publish.payload, it.stored_ms, true)),
+            Place::Logged(_) => Some(LastValue {
+                unstored: routes.is_unstored(&row.path.clone().into()),
+                ..read.next()??
+            }),
+            Place::Memory(it) => {
+                let (topic, payload) = (&it.publish.topic, &it.publish.payload);
+                Some(LastValue::new(topic, payload, it.stored_ms, words))
+            }
         });
         json!({ "path": row.path, "depth": row.depth, "below": row.below, "last": last })
     });
@@ -217,11 +257,15 @@ impl<'t> Row<'t> {
 }
 
 impl LastValue {
-    fn new(payload: &[u8], timestamp_ms: i64, retained: bool) -> LastValue {
+    /// A retained value. If a field has the words, the value begins at that field.
+    fn new(topic: &[u8], payload: &[u8], timestamp_ms: i64, words: &Words) -> LastValue {
+        let skipped_bytes = words.find_field(topic, payload).unwrap_or(0);
         LastValue {
-            retained,
+            retained: true,
+            unstored: false,
             timestamp_ms,
-            value: truncated(payload, VALUE_BYTES_MAX),
+            skipped_bytes,
+            value: truncated(&payload[skipped_bytes..], VALUE_BYTES_MAX),
             value_bytes: payload.len() as u64,
         }
     }

@@ -4,7 +4,9 @@ use std::fmt;
 
 use door::accounts::Access;
 use door::rights::{Action, Resource};
+use history::Filter;
 use hyper::StatusCode;
+use routes::View;
 
 use crate::http::Refused;
 use crate::level::Level;
@@ -25,6 +27,19 @@ impl Visitor {
             Visitor::Operator => true,
             Visitor::User(access) => access.allows(action, resource),
         }
+    }
+
+    /// The MQTT topics that this visitor may subscribe to.
+    pub fn topics(&self) -> Filter {
+        let visitor = self.clone();
+        Filter::new(move |topic| visitor.allows(Action::Read, Resource::Topic(topic)))
+    }
+
+    /// Whether this visitor would get a record as an MQTT subscriber.
+    pub fn may_get(&self, view: &View<'_>) -> bool {
+        view.may_be_read(false, &|resource: Resource<'_>| {
+            self.allows(Action::Read, resource)
+        })
     }
 
     pub fn has(&self, level: Level) -> bool {

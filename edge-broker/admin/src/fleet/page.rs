@@ -1,5 +1,5 @@
 //! Renders the fleet as an HTML page in the style of the dashboard. The page has no script, and
-//! reloads itself.
+//! reloads itself. That would close an opened row, so a narrow screen shows all cells with labels.
 
 use std::fmt::Write;
 
@@ -17,23 +17,19 @@ type Column = (&'static str, &'static str, fn(&Row) -> String);
 const COLUMNS: [Column; 10] = [
     ("Alarms", "text", Row::remarks),
     ("Seen", "number", Row::seen),
-    ("Devices", "number wide", Row::devices),
-    ("Settings", "wide", Row::settings),
-    ("Waiting", "number wide", |row| {
-        show_count(row.record.waiting)
-    }),
-    ("Oldest", "number wide", |row| match row.record.oldest_s {
+    ("Devices", "number", Row::devices),
+    ("Settings", "", Row::settings),
+    ("Waiting", "number", |row| show_count(row.record.waiting)),
+    ("Oldest", "number", |row| match row.record.oldest_s {
         0 => String::new(),
         seconds => show_age(seconds.saturating_mul(1000)),
     }),
-    ("Lost", "number wide", |row| show_count(row.record.lost)),
-    ("Expired", "number wide", |row| {
-        show_count(row.record.expired)
-    }),
-    ("This month", "number wide", |row| {
+    ("Lost", "number", |row| show_count(row.record.lost)),
+    ("Expired", "number", |row| show_count(row.record.expired)),
+    ("This month", "number", |row| {
         show_bytes(row.record.month_bytes)
     }),
-    ("Version", "wide", |row| cell(&row.record.version)),
+    ("Version", "", |row| cell(&row.record.version)),
 ];
 
 pub(super) fn page(rows: &[Row], progress: &Progress, warning: Option<&str>) -> String {
@@ -80,7 +76,9 @@ fn verdict(rows: &[Row], progress: &Progress) -> (&'static str, &'static str, St
 }
 
 fn table(rows: &[Row]) -> String {
-    let mut html = r#"<div class="card table"><table><thead><tr><th>Gateway<th>State"#.to_owned();
+    let mut html =
+        r#"<div class="card table"><table class="labelled"><thead><tr><th>Gateway<th>State"#
+            .to_owned();
     for (heading, class, _) in COLUMNS {
         let _ = write!(html, r#"<th class="{class}">{heading}"#);
     }
@@ -89,8 +87,15 @@ fn table(rows: &[Row]) -> String {
         let (name, state, tone) = (text(&row.record.name), row.state, tone(row.state));
         let badge = format!(r#"<span class="badge {tone}">{}{state}</span>"#, icon(tone));
         let _ = write!(html, "\n<tr><td class=\"name\">{name}<td>{badge}");
-        for (_, class, value) in COLUMNS {
-            let _ = write!(html, r#"<td class="{class}">{}"#, text(&value(row)));
+        for (heading, class, value) in COLUMNS {
+            let mut value = text(&value(row));
+            if heading == "Settings" && row.settings_differ {
+                value = format!(r#"<span class="badge warn">{}{value}</span>"#, icon("warn"));
+            }
+            let _ = write!(
+                html,
+                r#"<td class="{class}" data-label="{heading}">{value}"#
+            );
         }
     }
     html + "</table></div>"

@@ -1,0 +1,78 @@
+//! The last value of one MQTT topic, for the page that watches it.
+
+use bytes::Bytes;
+use history::{Filter, Found};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::messages::{LISTED_BYTES_MAX, truncated};
+use super::visitor::Visitor;
+use crate::App;
+use crate::http::Refused;
+
+/// The body of `api/messages/last`.
+#[derive(Deserialize)]
+pub struct LastRequest {
+    /// An MQTT topic.
+    mqtt: String,
+}
+
+/// Answers with the beginning of the payload. Its `place` is the request for all of it.
+pub async fn answer(app: &App, visitor: &Visitor, query: LastRequest) -> Result<Value, Refused> {
+    let topic = Bytes::from(query.mqtt.clone());
+    if !visitor.topics().matches(&topic) {
+        return Ok(json!({ "last": null, "unstored": false }));
+    }
+    let retained = json!({ "retained": query.mqtt });
+    let mut in_memory = app.broker.retained_in_memory();
+    in_memory.retain(|message| message.publish.topic == topic);
+    let last = match in_memory.first() {
+        Some(message) if message.publish.payload.is_empty() => None,
+        Some(message) => Some(describe(
+            &message.publish.payload,
+            message.stored_ms,
+            retained,
+        )),
+        None => logged(app, visitor.clone(), topic.clone(), retained).await?,
+    };
+    let unstored = in_memory.is_empty() && app.broker.routes_now()().is_unstored(&topic);
+    Ok(json!({ "last": last, "unstored": unstored }))
+}
+
+async fn logged(
+    app: &App,
+    visitor: Visitor,
+    topic: Bytes,
+    retained: Value,
+) -> Result<Option<Value>, Refused> {
+    let snapshot = app.broker.history().snapshot().await;
+    let filter = Filter::new(move |name| name == topic);
+    let mut values = (snapshot.map_err(Refused::unavailable)?).last_values(filter, Bytes::new());
+    let convert = move |found: &Found<'_>| {
+        let place = if found.topic.is_internal() {
+            retained.clone()
+        } else {
+            let (at, topic) = (found.position, &*found.topic.name);
+            json!({ "topic": topic, "partition": at.partition.partition, "offset": at.offset })
+        };
+        let may_get = visitor.may_get(found.view);
+        may_get.then(|| describe(found.payload(), found.time_ms, place))
+    };
+    while !values.is_done() {
+        let read = values.next(convert.clone()).await;
+        if let Some(last) = read.map_err(Refused::unavailable)?.pop() {
+            return Ok(Some(last));
+        }
+    }
+    Ok(None)
+}
+
+fn describe(payload: &[u8], timestamp_ms: i64, place: Value) -> Value {
+    let mut last = json!({
+        "timestamp_ms": timestamp_ms,
+        "value": truncated(payload, LISTED_BYTES_MAX),
+        "value_bytes": payload.len(),
+    });
+    last["place"] = place;
+    last
+}
