@@ -30,7 +30,7 @@ function card(listener) {
 	const { scheme, port, access, is_local, needs_password, needs_certificate } = listener
 	const host = listener.host ?? location.hostname.replace(/[[\]]/g, '')
 	const login = needs_password ? 'A user and its password' : needs_certificate ? 'A certificate' : 'None needed'
-	const opens = [' To let others in, set ', h('code', 'address = ":1883"'), ' in ', h('code', '[[mqtt.listener]]'), '.']
+	const opens = [' To let other machines in, set ', h('code', 'address = ":1883"'), ' in ', h('code', '[[mqtt.listener]]'), '.']
 	return h(
 		'section.card.connect',
 		{ 'aria-label': 'Connect a device' },

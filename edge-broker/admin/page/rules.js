@@ -47,7 +47,8 @@ function notes(rule) {
 	const [{ name }, alarm] = [rule, stop(rule)]
 	const note = (/** @type {Tone} */ tone) => (/** @type {string} */ text) => ({ tone, name, text })
 	const stopped = alarm ? [{ ...note('bad')(alarm.message), fix: alarm.fix }] : []
-	return [...stopped, ...rule.reasons.map(note('idle')), ...rule.warnings.map(note('warn'))]
+	const zone = rule.time_zone ? [`its time zone is ${rule.time_zone}`] : []
+	return [...stopped, ...rule.warnings.map(note('warn')), ...[...rule.reasons, ...zone].map(note('idle'))]
 }
 
 /** @type {Part} */

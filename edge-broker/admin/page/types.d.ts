@@ -147,6 +147,7 @@ interface Rule {
   expired: number
   publish: string
   source_forwarded: boolean
+  time_zone?: string | null
   reasons: string[]
   warnings: string[]
 }
