@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
+use door::within;
 use edge_site::{CommittedFrame, LogPosition, TopicPartition};
 
 use crate::hub::Hub;
@@ -17,6 +19,8 @@ use crate::session::{ListedSession, SessionInfo};
 /// The most frames and bytes that one list reads.
 const FRAMES_MAX: usize = 1024;
 const BYTES_MAX: usize = 4 << 20;
+/// A list does not wait longer than this for a disk that hangs.
+const TIME_MAX: Duration = Duration::from_secs(2);
 /// Bytes that are read from the log at once.
 const READ_BYTES: usize = 16 << 10;
 
@@ -59,9 +63,9 @@ pub(super) async fn count(hub: &Hub, sessions: &[ListedSession], rows: &mut [Ses
         };
         tallies.insert(session.mailbox.id, tally);
     }
-    let unread = read(hub, frames, &mut tallies).await;
+    let unread = within(TIME_MAX, read(hub, frames, &mut tallies)).await;
     for tally in tallies.into_values() {
-        let is_whole = tally.is_covered && tally.last_frame < unread;
+        let is_whole = tally.is_covered && Some(tally.last_frame) < unread;
         tally.row.more_may_have_expired = tally.has_expiry && !is_whole;
         tally.row.expired = tally.row.expired.min(tally.row.waiting);
     }
