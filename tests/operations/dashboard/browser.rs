@@ -9,7 +9,7 @@ use test_support::gateway::Gateway;
 use test_support::mqtt::Hello;
 use test_support::{proved, raise_file_limit, tools};
 
-use super::{link, with_actions};
+use super::{link, patient, with_actions};
 
 /// Stays text as a client id, a topic, a payload and a filter.
 const HOSTILE: &str = "<script>alert(1)</script><img src=x onerror=alert(2)>\u{1b}[2J";
@@ -58,7 +58,7 @@ pub(super) fn url(gateway: &Gateway) -> String {
 #[test]
 fn each_page_at_each_level_shows_hostile_names_as_text_behind_a_proxy() {
     let gateway = with_actions();
-    let mut client = gateway.subscriber(&Hello::v3(HOSTILE).persistent(), HOSTILE, 0);
+    let mut client = gateway.subscriber(&patient(HOSTILE).persistent(), HOSTILE, 0);
     client.retain_acked(&format!("{HOSTILE}/x"), HOSTILE.as_bytes());
     // MQTTX#1505 and #2012: numbers that JSON.parse would change.
     client.publish_acked("plant/press", br#"{"id":1724442618569203714,"bar":127.0}"#);
@@ -138,7 +138,7 @@ fn the_table_of_rules_shows_what_passed_and_their_faults_and_warnings() {
 #[test]
 fn the_first_view_is_small_and_polls_disturb_nothing() {
     let gateway = Gateway::fresh();
-    let connect = |number| gateway.connect(&Hello::v3(&format!("press-{number:03}")));
+    let connect = |number| gateway.connect(&patient(&format!("press-{number:03}")));
     let _clients = Vec::from_iter((0..120).map(connect));
     let outcome = run("polls.js", &json!({ "link": link(&gateway) }));
     let bytes = outcome["first_view_bytes"].as_u64().unwrap();

@@ -7,7 +7,7 @@ use test_support::mqtt::Hello;
 use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::{assert_contains, picture, proved, scratch, tools};
 
-use super::{browser, link, user};
+use super::{browser, link, patient, user};
 
 fn produce(gateway: &Gateway, topic: &str, value: &str, headers: &[(&'static str, &'static str)]) {
     let header = |&(key, value): &(&'static str, &'static str)| Header {
@@ -126,7 +126,7 @@ fn the_admin_of_init_sees_disabled_actions_and_their_steps_allow_them() {
     ];
     let gateway = Setup::on(&data).file(&file).args(&ports).start();
     let password = summary["password"].as_str().unwrap();
-    let hello = Hello::v3("press").login(summary["user"].as_str().unwrap(), password);
+    let hello = patient("press").login(summary["user"].as_str().unwrap(), password);
     let mut press = gateway.connect(&hello);
     let mut input = json!({
         "url": format!("http://{}/", gateway.http()),

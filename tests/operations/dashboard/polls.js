@@ -18,9 +18,10 @@ async function keepsWhatTheUserHolds(page) {
   assert.ok(before[0] === 'press-060' && before[1] === 'press-060' && before[2] > 0, String(before))
   // The rows around it change their order.
   await page.route('**/api/view/clients', async (route) => {
-    const json = await (await route.fetch()).json()
+    const response = await route.fetch()
+    const json = await response.json()
     json.items = [...json.items.slice(0, 55), ...json.items.slice(55, 66).reverse(), ...json.items.slice(66)]
-    await route.fulfill({ json })
+    await route.fulfill({ json, headers: { 'x-edge-run': response.headers()['x-edge-run'] } })
   })
   await page.locator('tbody tr').nth(55).getByText('press-065').waitFor()
   assert.deepEqual(await held(), before)
