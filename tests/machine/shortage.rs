@@ -236,11 +236,13 @@ fn the_ledger_does_not_advise_a_larger_log_for_a_full_filesystem() {
     let gateway = setup(&disk, "").start();
     store(&gateway, 0..1);
     disk.fill_up_to(30 << 20);
-    store_until_refused(&gateway, 1, || ());
+    // The gateway either refuses, and drops the message at QoS 0, or it deletes history in time.
+    let mut device = gateway.connect(&Hello::v5("device"));
+    (1..2 * HISTORY).find(|number| !is_stored(&mut device, *number));
     let mut sensor = gateway.connect(&Hello::v3("sensor"));
     sensor.publish("history", b"21", 0, false);
     let is_counted = || gateway.command("ledger").contains("storage_full");
-    wait_until("the message is counted", SOON, is_counted);
+    wait_until("a loss is counted", SOON, is_counted);
     let ledger = gateway.command("ledger");
     assert_contains(&ledger, "Delete other files");
     assert!(!ledger.contains("bytes_max"), "{ledger}");
