@@ -11,6 +11,7 @@ use super::*;
 /// The rows that need a restart, as the manual has them.
 fn needs_restart(key: &str) -> bool {
     let follows = [
+        "site.time_zone",
         "storage.bytes_max",
         "storage.when_full",
         "storage.wear_gb_per_day",
@@ -103,6 +104,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("client_identity", _) => texts(&["san"]),
         ("compression" | "referee" | "seal", _) => texts(&["none"]),
         ("content_encoding", _) => texts(&["utf-8"]),
+        ("decode", _) => texts(&["sparkplug"]),
         ("filter", _) => texts(&["other/+"]),
         ("format", _) => texts(&["text"]),
         ("guarantee", _) => texts(&["at-least-once"]),
@@ -115,12 +117,15 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("priority", _) => texts(&["high"]),
         ("profile", _) => texts(&["aws-iot", "azure-event-hubs"]),
         ("select" | "where" | "each" | "key" | "mqtt_topic", _) => texts(&["payload.a"]),
+        ("alarm" | "clear" | "timestamp", _) => texts(&["payload.a"]),
         ("publish" | "payload", _) => texts(&["key", "topic"]),
         ("socket_mode", _) => texts(&["0600"]),
         ("start", _) => texts(&["oldest"]),
+        ("time_zone", _) => texts(&["Asia/Tokyo"]),
         ("tls_version_min" | "version_min", _) => texts(&["1.3"]),
         ("version", _) => texts(&["5"]),
         ("when_full", _) => texts(&["refuse"]),
+        ("window_from", _) => texts(&["06:00"]),
         _ => texts(&["other", "other/", "{topic}.other"]),
     }
 }
@@ -147,6 +152,15 @@ fn make_way(name: &str, table: &mut Value, is_enabled: bool, secret: Value) {
                 table,
                 [("publish", json!("topic")), ("payload", json!("1"))],
             );
+        }
+        "alarm" | "clear" => {
+            table["to"] = json!("");
+            table["expiry_s"] = json!(0);
+            fill(table, [("alarm", json!("payload.b"))]);
+        }
+        "window_from" => {
+            table["window_s"] = json!(3600);
+            table["select"] = json!("count(*) AS n");
         }
         "retain_in_memory" => table["store_qos0"] = json!(false),
         "window_s" => table["select"] = json!("count(*) AS n"),
