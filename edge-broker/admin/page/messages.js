@@ -263,7 +263,7 @@ function row(one) {
 		const { topic, partition, offset, value, value_bytes, withheld, timestamp_ms } = one
 		const mqtt = oneLine(one.mqtt_topic)
 		const charted = { topic, mqtt, key: mqtt ? '' : oneLine(one.key), withheld, timestamp_ms }
-		const options = { chart: (/** @type {string} */ pointer) => chart(charted, pointer) }
+		const options = { chart: (/** @type {string} */ pointer) => chart(charted, pointer), encodedBytes: one.encoded_bytes }
 		const load = () => new OpenedPayload({ topic, partition, offset }, `${mqtt || topic} ${offset}`, value, value_bytes, options)
 		search.open = isOpen ? null : { position, payload: load() }
 		shared.draw()

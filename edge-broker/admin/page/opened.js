@@ -51,16 +51,17 @@ export class OpenedPayload {
 	 * @param {Bytes | null} begins What the list has of it. @param {number} length @param {PayloadOptions} options
 	 */
 	constructor(request, name, begins, length, options = {}) {
+		this.request = request
 		this.options = options
 		this.name = name
 		this.shown = begins ?? ''
 		this.length = length
 		if (typeof begins === 'string' && size(begins) === length) this.whole = new TextEncoder().encode(begins)
-		this.ready = length && !this.whole ? this.load(request).then(shared.draw) : null
+		this.ready = length && !this.whole ? this.load().then(shared.draw) : null
 	}
 
-	/** @param {object} request */
-	async load(request) {
+	async load() {
+		const request = { ...this.request, decoded: Boolean(this.options.encodedBytes) }
 		const whole = await askBytes('messages/payload', request).catch(Refusal.of)
 		if (whole instanceof Refusal) return void (this.refusal = whole)
 		if (pictureKind(decode(whole, 8))) this.picture = await paint(new Blob([whole])).catch(() => null)
@@ -78,8 +79,8 @@ export class OpenedPayload {
 	}
 
 	/** The publisher chooses neither the file's type nor its extension. @param {Uint8Array<ArrayBuffer>} whole */
-	download(whole) {
-		const extension = pictureKind(this.shown)?.toLowerCase() ?? (typeof this.shown === 'string' ? 'txt' : 'bin')
+	download(whole, isText = typeof this.shown === 'string') {
+		const extension = pictureKind(this.shown)?.toLowerCase() ?? (isText ? 'txt' : 'bin')
 		const anchor = document.createElement('a')
 		anchor.href = URL.createObjectURL(new Blob([whole], { type: 'application/octet-stream' }))
 		anchor.download = `${this.name.replace(/[^\p{L}\p{N}]+/gu, '-').slice(-80)}.${extension}`
@@ -87,8 +88,13 @@ export class OpenedPayload {
 		setTimeout(() => URL.revokeObjectURL(anchor.href), 60_000)
 	}
 
+	async downloadEncoded() {
+		this.download(await askBytes('messages/payload', this.request), false)
+	}
+
 	view() {
 		const { whole, picture, shown, length, refusal } = this
+		const { encodedBytes } = this.options
 		if (!length) return null
 		if (!whole && !refusal) return h('p.note', { role: 'status' }, `Loading ${bytes(length)}…`)
 		this.content ??= picture ?? [
@@ -98,12 +104,13 @@ export class OpenedPayload {
 		return [
 			problem(refusal),
 			this.content,
+			encodedBytes ? h('p.note', `Decoded from ${bytes(encodedBytes)} of Sparkplug B.`) : null,
 			whole && !picture && pictureKind(shown) && h('p.note', 'The browser cannot decode this picture.'),
 			whole &&
 				h(
 					'div.buttons',
 					button('Copy', () => act(() => this.copy(whole))),
-					button('Download', () => this.download(whole))
+					button('Download', () => (encodedBytes ? act(() => this.downloadEncoded()) : this.download(whole)))
 				)
 		]
 	}

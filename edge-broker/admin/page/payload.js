@@ -70,7 +70,7 @@ function take(tokens, path) {
 const leaves = field => (field ? (field.children?.flatMap(leaves) ?? [[field.pointer, field.token]]) : [])
 
 /** @param {Bytes} blob @param {PayloadOptions} options */
-export function payload(blob, { chart, isUnfolded, before }) {
+export function payload(blob, { chart, isUnfolded, before, encodedBytes }) {
 	if (typeof blob !== 'string') return h('pre.payload', { tabindex: 0 }, dump(blob.hex))
 	const root = parse(blob)
 	const isMarked = before !== undefined && before !== blob && blob.length <= MARKED_LETTERS_MAX
@@ -86,7 +86,8 @@ export function payload(blob, { chart, isUnfolded, before }) {
 		}
 		const text = earlier && earlier.get(pointer) !== token ? h('mark', token) : token
 		const props = { type: 'button', title: 'Show as a chart', onclick: () => chart?.(pointer) }
-		return h('div', { key: pointer }, label, chart && /^[-\d]/.test(token) ? h('button.plot', props, text) : text)
+		const hasChart = chart && !encodedBytes && /^[-\d]/.test(token)
+		return h('div', { key: pointer }, label, hasChart ? h('button.plot', props, text) : text)
 	}
 	return h('div.payload', show(root))
 }

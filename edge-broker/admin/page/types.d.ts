@@ -34,6 +34,8 @@ interface PayloadOptions {
   isUnfolded?: boolean
   /** The values that differ from this payload are marked. */
   before?: Bytes
+  /** The size of the payload as it was sent, if it is shown decoded. */
+  encodedBytes?: number | null
 }
 
 /** The messages that a chart shows, and the time of the one that it begins with. */
@@ -108,6 +110,7 @@ interface LastMessage {
   timestamp_ms: number
   value: Bytes
   value_bytes: number
+  encoded_bytes: number | null
 }
 
 interface Quota { messages_per_s?: number; publish_bytes_per_s?: number; fetch_bytes_per_s?: number; connections?: number }
@@ -221,6 +224,7 @@ interface Message {
   key: Bytes | null
   value: Bytes | null
   value_bytes: number
+  encoded_bytes: number | null
   headers: [Bytes, Bytes | null][]
   header_count: number
 }

@@ -45,19 +45,19 @@ export class Watch {
 	}
 
 	/** @param {LastMessage} last */
-	open({ place, value, value_bytes, timestamp_ms }) {
+	open({ place, value, value_bytes, encoded_bytes, timestamp_ms }) {
 		const { mqtt } = this
 		const charted = { topic: place.topic ?? '', mqtt, key: '', withheld: false, timestamp_ms }
 		const chart = (/** @type {string} */ pointer) => this.chart(charted, pointer)
 		const before = this.payload?.refusal ? this.payload.options.before : this.payload?.shown
-		return new OpenedPayload(place, mqtt, value, value_bytes, { chart, isUnfolded: true, before })
+		return new OpenedPayload(place, mqtt, value, value_bytes, { chart, isUnfolded: true, before, encodedBytes: encoded_bytes })
 	}
 
 	view() {
 		const answer = shown(this.answer)
 		const last = answer?.last
 		if (!last && !answer?.unstored) return problem(this.refusal)
-		const about = last && [age(since(last.timestamp_ms)), ' ago, ', bytes(last.value_bytes)]
+		const about = last && [age(since(last.timestamp_ms)), ' ago, ', bytes(last.encoded_bytes ?? last.value_bytes)]
 		return h(
 			'section.card.watch',
 			{ 'aria-label': 'Newest message' },

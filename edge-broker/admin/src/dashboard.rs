@@ -20,6 +20,7 @@
 
 mod actions;
 mod connect;
+mod excerpt;
 mod fields;
 mod files;
 mod history;
@@ -299,6 +300,7 @@ impl Dashboard {
         match name {
             "status" => {
                 let visitor = self.logins.visitor(visit, headers);
+                let sees_paths = visitor.is_some() || visit.peer.address.is_loopback();
                 let status = match &visit.app {
                     Ok(app) => {
                         let mut report = self.report(app).await;
@@ -310,7 +312,8 @@ impl Dashboard {
                     Err(starting) => lists::overview(starting),
                 };
                 let login = self.logins.describe(visit, headers);
-                let terminal = self.program.get().map(|program| program.terminal());
+                let terminal = self.program.get().filter(|_| sees_paths);
+                let terminal = terminal.map(|program| program.terminal());
                 Ok(json!({ "status": status, "login": login, "terminal": terminal }))
             }
             "connect" => {

@@ -75,6 +75,7 @@ fn passwords_need_tls_or_loopback() {
             tab.ok("status", &json!({}))["login"]["takes_passwords"],
             false
         );
+        assert_eq!(tab.ok("status", &json!({}))["terminal"], json!(null));
         let ticket = json!({ "ticket": link(&gateway).split_once("#ticket=").unwrap().1 });
         assert_eq!([&proof, &ticket].map(|it| tab.ask("login", it).0), [403; 2]);
         // This is how a browser arrives through the published port of a container.

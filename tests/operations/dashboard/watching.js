@@ -1,6 +1,7 @@
 // Anna, who may read and write only `home/#`, watches values and clears retained messages.
 
 const assert = require('node:assert/strict')
+const fs = require('node:fs')
 const { run } = require('./chromium')
 const { check, go, hurry, logIn, order, press, sees } = require('./scenario')
 
@@ -123,6 +124,22 @@ async function aDumpIsBuiltOnce(page) {
   assert.equal(await page.evaluate(linesBuiltAgain), 0)
 }
 
+async function sparkplugIsDecodedAndDownloadedAsItWasSent(page) {
+  // The JSON is longer than a list has of it.
+  const [topic, name] = ['spBv1.0/home/NBIRTH/boiler', `${'Flow'.repeat(300)}End`]
+  await order('birth', topic, name)
+  await go(page, 'messages?words=boiler')
+  await sees(page, '.tree li', '{"metrics":[{"name":"Flow')
+  await choose(page, topic)
+  await sees(page, `${WATCH} .payload`, /FlowEnd.*Int16/)
+  await page.locator('.line', { hasText: '"name":"Flow' }).click()
+  await sees(page, '.found .note', /Decoded from 1.2\skB of Sparkplug B/)
+  const arrival = page.waitForEvent('download')
+  await press(page.locator(WATCH), 'Download')
+  const sent = fs.readFileSync(await (await arrival).path())
+  assert.ok(sent[0] === 8 && sent.includes(name), sent.toString('hex'))
+}
+
 async function retainedShowsHerOwnMessagesAndClearsThem(page) {
   const [dialog, topic] = [page.getByRole('dialog'), 'home/zigbee2mqtt/living-room/thermostat']
   await order('retain', topic, reading(19))
@@ -176,6 +193,7 @@ run(async ({ url, password }, open) => {
     aChartTellsItsValuesApart,
     aSinglePointIsVisible,
     aDumpIsBuiltOnce,
+    sparkplugIsDecodedAndDownloadedAsItWasSent,
     retainedShowsHerOwnMessagesAndClearsThem,
     aChangedCountCanBeCountedAgain,
     aPublishWithoutAnAnswerMayHaveBeenSent,

@@ -5,7 +5,7 @@ use history::{Filter, Found};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::messages::{LISTED_BYTES_MAX, truncated};
+use super::excerpt::Excerpt;
 use super::visitor::Visitor;
 use crate::App;
 use crate::http::Refused;
@@ -29,7 +29,7 @@ pub async fn answer(app: &App, visitor: &Visitor, query: LastRequest) -> Result<
     let last = match in_memory.first() {
         Some(message) if message.publish.payload.is_empty() => None,
         Some(message) => Some(describe(
-            &message.publish.payload,
+            (&topic, &message.publish.payload),
             message.stored_ms,
             retained,
         )),
@@ -56,7 +56,7 @@ async fn logged(
             json!({ "topic": topic, "partition": at.partition.partition, "offset": at.offset })
         };
         let may_get = visitor.may_get(found.view);
-        may_get.then(|| describe(found.payload(), found.time_ms, place))
+        may_get.then(|| describe((found.mqtt_topic(), found.payload()), found.time_ms, place))
     };
     while !values.is_done() {
         let read = values.next(convert.clone()).await;
@@ -67,12 +67,9 @@ async fn logged(
     Ok(None)
 }
 
-fn describe(payload: &[u8], timestamp_ms: i64, place: Value) -> Value {
-    let mut last = json!({
-        "timestamp_ms": timestamp_ms,
-        "value": truncated(payload, LISTED_BYTES_MAX),
-        "value_bytes": payload.len(),
-    });
+fn describe((topic, payload): (&[u8], &[u8]), timestamp_ms: i64, place: Value) -> Value {
+    let mut last = json!(Excerpt::of(topic, Some(payload)));
+    last["timestamp_ms"] = timestamp_ms.into();
     last["place"] = place;
     last
 }

@@ -20,6 +20,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::peaks::{Peaks, Point};
+use super::excerpt::{Excerpt, decoded, truncated};
 use super::lists::PageRequest;
 use super::visitor::Visitor;
 use super::words::Words;
@@ -40,9 +41,6 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
 type Offsets = BTreeMap<String, Vec<i64>>;
 
 const TEXT_BYTES_MAX: usize = 256;
-
-/// The length at which a payload is truncated in a list.
-pub const LISTED_BYTES_MAX: usize = 1000;
 
 /// A retained message cannot be read while the gateway catches up with its site.
 const RETAINED_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -76,15 +74,24 @@ pub struct SearchRequest {
 
 /// The body of `api/messages/payload`.
 #[derive(Deserialize)]
+pub struct PayloadRequest {
+    #[serde(flatten)]
+    place: Place,
+    /// Whether the payload is wanted as lists show it, and not as it was sent.
+    #[serde(default)]
+    decoded: bool,
+}
+
+#[derive(Deserialize)]
 #[serde(untagged)]
-pub enum PayloadRequest {
+enum Place {
     Logged(Position),
     Retained { retained: String },
 }
 
 /// The place of a record in the log.
 #[derive(Deserialize)]
-pub struct Position {
+struct Position {
     topic: String,
     partition: u32,
     offset: i64,
@@ -363,11 +370,20 @@ pub async fn payload(
     visitor: &Visitor,
     request: &PayloadRequest,
 ) -> Result<Vec<u8>, Refused> {
-    let found = match request {
-        PayloadRequest::Logged(position) => logged_payload(app, visitor, position).await?,
-        PayloadRequest::Retained { retained } => retained_payload(app, visitor, retained).await,
+    let found = match &request.place {
+        Place::Logged(position) => logged_payload(app, visitor, position).await?,
+        Place::Retained { retained } => {
+            let payload = retained_payload(app, visitor, retained).await;
+            payload.map(|payload| (retained.as_bytes().to_vec(), payload))
+        }
     };
-    found.ok_or_else(|| Refused::not_found("this message is gone, or not for this user"))
+    match found {
+        None => Err(Refused::not_found(
+            "this message is gone, or not for this user",
+        )),
+        Some((topic, payload)) if request.decoded => Ok(decoded(&topic, &payload).into_owned()),
+        Some((_, payload)) => Ok(payload),
+    }
 }
 
 async fn retained_payload(app: &App, visitor: &Visitor, topic: &str) -> Option<Vec<u8>> {
@@ -377,11 +393,12 @@ async fn retained_payload(app: &App, visitor: &Visitor, topic: &str) -> Option<V
     door::within(RETAINED_WAIT_MAX, app.broker.retained_payload(topic)).await?
 }
 
+/// The MQTT topic and the payload of a record.
 async fn logged_payload(
     app: &App,
     visitor: &Visitor,
     query: &Position,
-) -> Result<Option<Vec<u8>>, Refused> {
+) -> Result<Option<(Vec<u8>, Vec<u8>)>, Refused> {
     let topics = topics(app, &query.topic)?;
     let Some(topic) = topics.iter().find(|topic| *topic.name == *query.topic) else {
         return Ok(None);
@@ -399,7 +416,8 @@ async fn logged_payload(
     let record = unpacked.records().next().filter(|it| it.0 == query.offset);
     let view = record.and_then(|(_, record)| Some(viewer.view(record.ok()?)));
     let view = view.filter(|it| ReadRights::new(app, visitor, &topics).may_read(topic, it));
-    Ok(view.map(|it| it.record.value.unwrap_or_default().to_vec()))
+    let copy = |bytes: Option<&[u8]>| bytes.unwrap_or_default().to_vec();
+    Ok(view.map(|it| (copy(it.topic()), copy(it.record.value))))
 }
 
 /// The retained messages of a filter, as far as the visitor may subscribe to their topics.
@@ -433,6 +451,7 @@ fn record_json(found: &Found<'_>) -> Value {
     let (view, record) = (found.view, &found.view.record);
     let headers = record.headers().take(HEADERS_MAX);
     let headers = headers.map(|(name, value)| (label(name), value.map(label)));
+    let excerpt = Excerpt::of(view.topic().unwrap_or_default(), record.value);
     json!({
         "topic": &*found.topic.name,
         "partition": found.position.partition.partition,
@@ -443,8 +462,9 @@ fn record_json(found: &Found<'_>) -> Value {
         "rule": view.rule().map(label),
         "withheld": view.is_withheld(),
         "key": record.key.map(label),
-        "value": record.value.map(|value| truncated(value, LISTED_BYTES_MAX)),
-        "value_bytes": record.value.map_or(0, <[u8]>::len),
+        "value": excerpt.value,
+        "value_bytes": excerpt.value_bytes,
+        "encoded_bytes": excerpt.encoded_bytes,
         "headers": Vec::from_iter(headers),
         "header_count": record.headers().count(),
     })
@@ -462,17 +482,5 @@ fn label(bytes: &[u8]) -> Blob {
         Blob::Hex { hex } => Blob::Hex {
             hex: hex + ellipsis,
         },
-    }
-}
-
-/// Truncates a payload to `bytes_max`. An incomplete UTF-8 character at the end is dropped, so that
-/// text is still shown as text.
-pub fn truncated(bytes: &[u8], bytes_max: usize) -> Blob {
-    let Some(cut) = bytes.get(..bytes_max).filter(|it| it.len() < bytes.len()) else {
-        return Blob::new(bytes);
-    };
-    match std::str::from_utf8(cut) {
-        Err(error) if error.error_len().is_none() => Blob::new(&cut[..error.valid_up_to()]),
-        _ => Blob::new(cut),
     }
 }

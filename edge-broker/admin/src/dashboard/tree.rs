@@ -14,7 +14,8 @@ use routes::Routes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::messages::{self, truncated};
+use super::excerpt::{decoded, truncated};
+use super::messages;
 use super::visitor::Visitor;
 use super::words::Words;
 use super::{ROWS_MAX, fields};
@@ -259,6 +260,7 @@ impl<'t> Row<'t> {
 impl LastValue {
     /// A retained value. If a field has the words, the value begins at that field.
     fn new(topic: &[u8], payload: &[u8], timestamp_ms: i64, words: &Words) -> LastValue {
+        let payload = &*decoded(topic, payload);
         let skipped_bytes = words.find_field(topic, payload).unwrap_or(0);
         LastValue {
             retained: true,
