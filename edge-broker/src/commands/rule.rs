@@ -60,7 +60,7 @@ fn render_list(rules: &[Rule]) -> String {
         .right("WAITING", |one| show_count(one.waiting))
         .right("READ", |one| show_count(one.counts.read))
         .right("WRITTEN", |one| show_count(one.counts.written))
-        .right("UNCHANGED", |one| {
+        .right("UNFILTERED", |one| {
             show_count(one.counts.unreadable + one.counts.without_room)
         })
         .right("SAVED", |one| saved(&one.counts, &one.review))
