@@ -199,11 +199,12 @@ fn is_same(kind: Kind, one: Option<&Value>, other: Option<&Value>) -> bool {
     one == other || number(one).is_some_and(|one| Some(one) == number(other))
 }
 
-/// Returns a copy of a table without the keys that have their default values.
+/// Returns a copy of a table without the keys that have their default values. A rule always names
+/// its input.
 fn without_defaults(section: &Section, table: &Table) -> Value {
     let (mut defaults, mut table) = (Table::new(), table.clone());
     section.fill(&mut defaults);
-    table.retain(|key, value| defaults.get(key) != Some(value));
+    table.retain(|key, value| key == "from" || defaults.get(key) != Some(value));
     table.into()
 }
 
