@@ -97,13 +97,20 @@ impl Payload {
                 (_, Err(Unusable::Complex)) => left_out.complex += 1,
                 (None, _) | (_, Err(Unusable::UntypedInteger)) => left_out.unknown += 1,
                 _ if metric.is_historical && !has_history => left_out.historical += 1,
-                (name, Ok(value)) => metrics.push(self.element(metric, (name, datatype), value)),
+                (name, Ok(value)) => {
+                    metrics.push(self.element(metric, (name, datatype), ("value", value)));
+                }
             }
         }
         (self.with_metrics(metrics), left_out)
     }
 
-    fn element(&self, metric: &Metric, (name, datatype): Identity<'_>, value: Json) -> Json {
+    fn element(
+        &self,
+        metric: &Metric,
+        (name, datatype): Identity<'_>,
+        (label, value): (&str, Json),
+    ) -> Json {
         let mut element = Map::new();
         let mut add = |name: &str, value: Option<Json>| {
             element.extend(value.map(|value| (name.to_owned(), value)));
@@ -113,7 +120,7 @@ impl Payload {
             "alias",
             metric.alias.filter(|_| name.is_none()).map(Json::from),
         );
-        add("value", Some(value));
+        add(label, Some(value));
         add(
             "timestamp",
             metric.timestamp.or(self.timestamp).map(Json::from),
@@ -140,13 +147,17 @@ fn identify<'m>(metric: &'m Metric, birth: Option<&'m Birth>) -> Identity<'m> {
     (name, metric.datatype().or(known.and_then(|it| it.1)))
 }
 
-/// A Sparkplug B message as JSON for people. It knows no births, so data may have bare aliases.
+/// A Sparkplug B message as JSON for people. It knows no births, so data may have bare aliases,
+/// and an integer whose sign is unknown is a `raw_value`.
 pub fn sparkplug_as_json(topic: &[u8], payload: &[u8]) -> Option<String> {
     Address::parse(topic)?;
     let payload = Payload::decode(payload).filter(|_| !payload.is_empty())?;
     let element = |metric| {
         let identity = identify(metric, None);
-        let value = Metric::value(metric, identity.1).unwrap_or_else(|_| metric.raw_value());
+        let value = match Metric::value(metric, identity.1) {
+            Ok(value) => ("value", value),
+            Err(_) => ("raw_value", metric.raw_value()),
+        };
         payload.element(metric, identity, value)
     };
     let metrics = payload.metrics.iter().map(element).collect();

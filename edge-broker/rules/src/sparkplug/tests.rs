@@ -142,7 +142,7 @@ fn people_see_bare_aliases_and_no_bytes_cause_a_panic() {
     let shown: Json = sparkplug_as_json(BIRTH, &payload).unwrap().parse().unwrap();
     assert_eq!(
         shown["metrics"],
-        json!([{ "alias": 7, "value": 200, "timestamp": 7 }])
+        json!([{ "alias": 7, "raw_value": 200, "timestamp": 7 }])
     );
     assert_eq!(sparkplug_as_json(b"spBv1.0/STATE/host", &payload), None);
     let mut random = fastrand::Rng::with_seed(1);
