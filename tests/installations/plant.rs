@@ -95,6 +95,8 @@ impl Plant {
         guide.replace("WORKER_PASSWORD", passwords[0]);
         guide.replace("CONNECT_PASSWORD", passwords[1]);
         first.wait_for_address();
+        // A gateway looks for a renewed certificate every five seconds.
+        sleep(Duration::from_secs(6));
 
         let keys = secrets(&printed, 32).try_into().unwrap();
         let authority = server.path("/home/ca.crt");
