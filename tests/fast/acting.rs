@@ -85,12 +85,7 @@ fn send(gateway: &Gateway, lines: &[&str]) {
 fn feed(gateway: &Gateway, lines: &[&str]) {
     send(gateway, lines);
     wait_until("the rules have read all", SOON, || {
-        let rules = gateway.json("rule list");
-        rules
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(|it| it["waiting"] == 0)
+        gateway.have_rules_read_all()
     });
 }
 

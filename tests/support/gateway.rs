@@ -499,6 +499,16 @@ impl Gateway {
         });
     }
 
+    /// Whether every rule has read all its input.
+    pub fn have_rules_read_all(&self) -> bool {
+        let rules = self.json("rule list");
+        rules
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|it| it["waiting"] == 0)
+    }
+
     /// `status --json`.
     pub fn status(&self) -> Value {
         let out = self.run(&["status", "--json"]);

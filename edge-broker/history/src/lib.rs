@@ -24,7 +24,7 @@ mod selection;
 mod snapshot;
 mod updates;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use door::background;
@@ -63,6 +63,7 @@ struct Shared {
     routes: RoutesNow,
     indexes: Indexes,
     last_values: Arc<smol::lock::Mutex<last::Cache>>,
+    followers: Mutex<updates::Followers>,
     turns: Arc<Semaphore>,
 }
 
@@ -72,6 +73,7 @@ impl History {
         History(Arc::new(Shared {
             indexes: Indexes::new(site.memory()),
             last_values: Arc::default(),
+            followers: Mutex::default(),
             turns: Arc::new(Semaphore::new(TURNS_MAX)),
             site,
             routes,

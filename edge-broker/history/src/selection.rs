@@ -364,3 +364,8 @@ impl Part {
 pub(crate) fn everywhere() -> Range<LogPosition> {
     LogPosition::start_of(0)..LogPosition::start_of(u64::MAX)
 }
+
+/// The stored size of a frame's batches.
+pub(crate) fn batch_bytes(frame: &CommittedFrame) -> usize {
+    frame.batches.iter().map(|(_, it)| it.bytes().len()).sum()
+}

@@ -3,22 +3,28 @@
 //! It takes them from a snapshot [before](Snapshot::before) some frame, and then applies the
 //! [`Updates`] from that frame on. So it can answer at its own pace, also in a backlog.
 
+mod followers;
+
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use door::background;
+use door::{background, lock};
 use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, Site};
 
+pub(crate) use self::followers::Followers;
+use self::followers::Search;
 use crate::index::Candidate;
 use crate::recency::replaces;
-use crate::selection::{Tally, everywhere};
+use crate::selection::{Tally, batch_bytes, everywhere};
 use crate::{Direction, Filter, Found, History, Selection, Snapshot, go_on_if};
 
 /// How much of the log is read at once.
 const READ_BYTES: usize = 128 << 10;
 /// Less than this is not worth the way to another thread.
 const INLINE_BYTES_MAX: usize = 4 << 10;
+/// Each reader searches a frame of up to this size by itself.
+const UNSHARED_BYTES_MAX: usize = 1 << 10;
 
 /// A message that may become the last value of its MQTT topic.
 #[derive(Clone, Debug)]
@@ -71,11 +77,14 @@ impl Update {
 /// The updates of the topics that match a filter, in the order of the log.
 pub struct Updates {
     history: History,
+    /// Its number among the followers.
+    number: u64,
     filter: Filter,
     frames: FrameReader,
     /// A frame that was read, and lay beyond what was asked for.
     ahead: Option<Arc<CommittedFrame>>,
-    selection: Option<Arc<Selection>>,
+    /// The records that any follower wants.
+    selection: Option<(Arc<Search>, Arc<Selection>)>,
 }
 
 impl History {
@@ -84,6 +93,7 @@ impl History {
         let frames = self.site().frames(Some(from_frame));
         Updates {
             history: self.clone(),
+            number: lock(&self.0.followers).add(filter.clone()),
             filter,
             frames: frames.reading(READ_BYTES).read_committed(),
             ahead: None,
@@ -107,17 +117,33 @@ impl Updates {
         {
             let mut frame = CommittedFrame::clone(&frame);
             frame.batches.sort_by_key(|(tp, _)| *tp);
-            let sizes = frame.batches.iter().map(|(_, it)| it.bytes().len());
-            bytes += sizes.sum::<usize>();
+            bytes += batch_bytes(&frame);
             frames.push(frame);
         }
         if frames.is_empty() {
             return Ok(None);
         }
-        self.selection.take_if(|it| !it.snapshot.is_current());
-        let select = || Arc::new(self.history.following().updates_of(self.filter.clone()));
-        let selection = self.selection.get_or_insert_with(select).clone();
-        let find = move || updates_in(&frames, &selection);
+        let search = lock(&self.history.0.followers).search();
+        (self.selection).take_if(|(of, it)| !Arc::ptr_eq(of, &search) || !it.snapshot.is_current());
+        let select = || {
+            let selection = self.history.following().updates_of(search.filter.clone());
+            (search, Arc::new(selection))
+        };
+        let (search, selection) = self.selection.get_or_insert_with(select).clone();
+        let filter = self.filter.clone();
+        let find = move || {
+            let mut updates = Vec::new();
+            for frame in &frames {
+                let find = || updates_in(frame, &selection);
+                if batch_bytes(frame) <= UNSHARED_BYTES_MAX {
+                    updates.extend(find());
+                } else {
+                    updates.extend_from_slice(&search.updates_in(frame, find));
+                }
+            }
+            updates.retain(|it| filter.matches(&it.topic));
+            updates
+        };
         if bytes <= INLINE_BYTES_MAX {
             return Ok(Some(find()));
         }
@@ -140,16 +166,20 @@ impl Updates {
     }
 }
 
-fn updates_in(frames: &[CommittedFrame], selection: &Selection) -> Vec<Update> {
+impl Drop for Updates {
+    fn drop(&mut self) {
+        lock(&self.history.0.followers).remove(self.number);
+    }
+}
+
+fn updates_in(frame: &CommittedFrame, selection: &Selection) -> Vec<Update> {
     let mut updates = Vec::new();
     let mut take = |found: &Found<'_>| {
         updates.extend(Update::of(found, selection.snapshot.site()));
         ControlFlow::Continue(())
     };
-    for frame in frames {
-        let how = (&everywhere(), Direction::Forwards);
-        let _ = selection.visit_frame(frame, how, &mut Tally::default(), &mut take);
-    }
+    let how = (&everywhere(), Direction::Forwards);
+    let _ = selection.visit_frame(frame, how, &mut Tally::default(), &mut take);
     updates
 }
 

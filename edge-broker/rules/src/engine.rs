@@ -41,7 +41,7 @@ pub use self::triggers::Triggers;
 pub use self::window::Periods;
 use self::window::{Settings, Windows};
 use crate::cursor_name;
-use crate::expr::{Fields, LastValues, Row, Select, Topics};
+use crate::expr::{Fields, LastValues, Row, Select};
 use crate::sparkplug::Births;
 
 /// A compiled rule.
@@ -179,11 +179,6 @@ impl Engine {
         is_reducing || has_timers || self.shape.each.is_some() || self.shape.decodes_sparkplug
     }
 
-    /// The only MQTT topics that are of concern to the rule, if it names them.
-    pub fn topics(&self) -> Option<&Topics> {
-        self.shape.topics.as_ref()
-    }
-
     /// The timers of a rule that has `silence_s` or `hold_s`.
     pub fn timers(&mut self) -> Option<&mut Timers> {
         (self.outlet.as_ref()?.settings.delay != Delay::None).then_some(&mut self.timers)
@@ -294,7 +289,10 @@ impl Engine {
             step.counts.read_bytes = record.parts().bytes() as u64;
             fed = self.process(&input, view, &mut step);
         }
-        if fed == Fed::Whole {
+        if fed == Fed::Whole && step.bytes == 0 && self.windows.is_none() {
+            // Most messages change nothing, and need no step of their own.
+            (self.steps).skip((partition, record.offset + 1), &step.counts);
+        } else if fed == Fed::Whole {
             step.marks.push((partition, record.offset + 1));
             self.add(partition, step);
         }
@@ -349,9 +347,7 @@ impl Engine {
         message.run(&unread, payload.as_ref(), input)
     }
 
-    /// Counts messages that were not passed, because they had none of the rule's [topics].
-    ///
-    /// [topics]: Engine::topics
+    /// Counts messages that were not passed, because they had none of the rule's MQTT topics.
     pub fn handle_excluded(&mut self, partition: u32, count: u64, bytes: u64) {
         let mut step = Step::default();
         step.counts.read = count;

@@ -17,11 +17,14 @@ use routes::Routes;
 pub use self::piece::Pieces;
 use self::piece::{Decoded, INLINE_BYTES_MAX, Request};
 use crate::engine::{Engine, Fed, Input, Rule};
-use crate::expr::{Affixes, LastValues};
+use crate::expr::{Affixes, LastValues, Topics};
 use crate::last_values::LastValueCache;
 
 /// The size limit of one read, in bytes as stored in the log.
 const READ_BYTES_MAX: usize = 128 << 10;
+/// Records of up to this size together are fed inline. The way to a blocking thread and back costs
+/// as much as a dozen of them.
+const FED_INLINE_BYTES_MAX: u64 = 32 << 10;
 
 /// The input topic of a rule, and how far it has been fed.
 pub struct Source {
@@ -31,11 +34,14 @@ pub struct Source {
     /// For each partition, the next offset to read.
     pub next: Vec<i64>,
     is_in_log_order: bool,
+    /// The only MQTT topics that concern the rule, if it names them.
+    mqtt_topics: Option<Topics>,
     last_values: Option<Box<LastValueCache>>,
 }
 
-/// What a rule has to know of the messages before its input.
+/// What a rule has to know of its input, and of the messages before it.
 pub struct Needs {
+    mqtt_topics: Option<Topics>,
     latest: Vec<Affixes>,
     births: bool,
 }
@@ -43,6 +49,7 @@ pub struct Needs {
 impl Needs {
     pub fn of(rule: &Rule) -> Needs {
         Needs {
+            mqtt_topics: rule.shape.topics.clone(),
             latest: rule.fields.latest.clone(),
             births: rule.shape.decodes_sparkplug,
         }
@@ -63,6 +70,8 @@ struct Portion {
     frame: u64,
     partition: u32,
     batch: Arc<Decoded>,
+    /// The numbers of the entries that concern the rule.
+    wanted: Vec<u32>,
 }
 
 /// The offsets of one partition that a read covers.
@@ -87,6 +96,7 @@ impl Source {
             topic,
             pieces,
             next,
+            mqtt_topics: needs.mqtt_topics,
             last_values: None,
         };
         if has_latest {
@@ -213,6 +223,7 @@ impl Source {
             frame: 0,
             partition,
             batch: batch.clone(),
+            wanted: batch.select(from, self.mqtt_topics.as_ref()),
         }));
         let span = Span {
             from,
@@ -231,10 +242,10 @@ impl Source {
         now: Now,
         mut engine: Box<Engine>,
     ) -> (Box<Engine>, u64) {
-        let bytes: usize = read.batches.iter().map(|it| it.batch.bytes()).sum();
+        let bytes: u64 = read.batches.iter().map(Portion::wanted_bytes).sum();
         let mut cache = self.last_values.take();
         // A value that the cache lacks is read from the disk.
-        let is_quick = bytes <= 2 * INLINE_BYTES_MAX && cache.is_none();
+        let is_quick = bytes <= FED_INLINE_BYTES_MAX && cache.is_none();
         let feed = move || {
             let undecodable = read.feed(now, &mut engine, cache.as_deref_mut());
             (read.spans, engine, cache, undecodable)
@@ -249,6 +260,13 @@ impl Source {
             self.next[partition as usize] = span.to;
         }
         (engine, undecodable)
+    }
+}
+
+impl Portion {
+    fn wanted_bytes(&self) -> u64 {
+        let each = self.wanted.iter().map(|it| *it as usize);
+        each.map(|it| self.batch.bytes_of(it..it + 1)).sum()
     }
 }
 
@@ -320,6 +338,7 @@ impl Read {
             frame,
             partition,
             ref batch,
+            ref wanted,
         }: &Portion,
         engine: &mut Engine,
         mut cache: Option<&mut LastValueCache>,
@@ -332,16 +351,14 @@ impl Read {
         };
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client);
         let (mut excluded, mut excluded_bytes, mut stop) = (0, 0, None);
-        for entry in batch.entries.iter().skip_while(|it| it.offset < span.from) {
-            if engine
-                .topics()
-                .is_some_and(|it| !it.contains(batch.topic(entry)))
-                && entry.is_ordinary
-            {
-                excluded += 1;
-                excluded_bytes += u64::from(entry.bytes);
-                continue;
-            }
+        let (mut next, end) = (batch.entry_at(span.from), batch.entries.len());
+        for number in wanted.iter().map(|it| *it as usize).chain([end]) {
+            excluded += (number - next) as u64;
+            excluded_bytes += batch.bytes_of(next..number);
+            next = number + 1;
+            let Some(entry) = batch.entries.get(number) else {
+                break;
+            };
             let Some(mut record) = records.view_at(entry.place) else {
                 continue;
             };

@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use test_support::bridged::publisher;
 use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::publish;
 use test_support::page::Tab;
 use test_support::{needs_uptime, scratch};
 
@@ -22,7 +23,11 @@ const SETPOINT: &str = "'zone/' || topic_level(2) || '/setpoint'";
 
 /// The values of `latest`, in the order of the readings' numbers.
 fn others(gateway: &Gateway) -> Vec<Value> {
-    let rows = gateway.values("pairs");
+    others_in(gateway, "pairs")
+}
+
+fn others_in(gateway: &Gateway, topic: &str) -> Vec<Value> {
+    let rows = gateway.values(topic);
     let mut rows: Vec<Value> = rows.iter().map(|it| it.parse().unwrap()).collect();
     rows.sort_by_key(|row| row["n"].as_u64());
     rows.iter().map(|row| row["other"].clone()).collect()
@@ -100,6 +105,41 @@ fn the_value_may_be_in_another_partition_or_topic() {
     let layout =
         "[topics]\npartitions = 3\n[[route]]\nfilter = 'zone/1/setpoint'\ntopic = 'other'\n";
     gives_the_value_before_each_reading(scratch().path(), layout);
+}
+
+#[test]
+fn rules_that_share_large_frames_each_get_the_values_of_their_own_topics() {
+    let rule = |kind: &str| {
+        pairs(&SETPOINT.replace("setpoint", kind)).replace("'pairs'", &format!("'{kind}'"))
+    };
+    let gateway = Setup::fresh()
+        .config(&(rule("low") + &rule("high")))
+        .start();
+    let (mut device, mut random) = (publisher(gateway.mqtt()), fastrand::Rng::with_seed(1));
+    let mut expected = [Vec::new(), Vec::new()];
+    for round in 0..20 {
+        // One write gives one frame, and the noise keeps it large.
+        let noise = Vec::from_iter((0..4000).map(|_| random.u8(..)));
+        let mut packets = publish(4, "noise", &noise, 0, false, 0);
+        for (kind, value) in [
+            ("low", round),
+            ("temp", 2 * round),
+            ("high", round + 100),
+            ("temp", 2 * round + 1),
+        ] {
+            let (topic, payload) = (format!("zone/a/{kind}"), value.to_string());
+            packets.extend(publish(4, &topic, payload.as_bytes(), 0, false, 0));
+        }
+        device.send(&packets);
+        device.publish_acked("noise", b"end");
+        expected[0].extend([json!(round), json!(round)]);
+        expected[1].extend([json!((round > 0).then_some(round + 99)), json!(round + 100)]);
+    }
+    feed(&gateway, &[]);
+    assert_eq!(
+        ["low", "high"].map(|topic| others_in(&gateway, topic)),
+        expected
+    );
 }
 
 #[test]

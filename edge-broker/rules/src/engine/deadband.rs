@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::hash::Hasher;
+use std::sync::LazyLock;
 
 use routes::check_own_time;
 use siphasher::sip128::{Hasher128, SipHasher13};
@@ -130,10 +131,10 @@ impl Deadband {
     /// Decides whether a row is written. Its new state goes into `step`, and any evictions of other
     /// keys go into `steps`.
     pub fn judge(&mut self, row: &Row<'_>, step: &mut Step, steps: &mut Steps) -> Verdict {
-        if !self.read(row) {
+        let key = self.hash(row);
+        if !self.read(key, row) {
             return Verdict::WithoutFields;
         }
-        let key = self.hash(row);
         // A reading from before the last one that was written says nothing about what follows that.
         let is_older = |(own_ms, written_ms)| {
             own_ms < written_ms && check_own_time(written_ms, row.timestamp_ms).is_ok()
@@ -160,8 +161,8 @@ impl Deadband {
     }
 
     /// Makes the fields of a row the current ones, and returns whether it has any.
-    pub fn read(&mut self, row: &Row<'_>) -> bool {
-        let is_raised = self.is_alarm() && self.is_raised(self.hash(row));
+    pub fn read(&mut self, key: KeyHash, row: &Row<'_>) -> bool {
+        let is_raised = self.is_alarm() && self.is_raised(key);
         let row = &Row { is_raised, ..*row };
         self.fields.clear();
         self.fields
@@ -351,6 +352,16 @@ impl Band {
 
 impl Field {
     fn other(value: &Value<'_>) -> Field {
+        /// An alarm needs these for every message.
+        static TRUTHS: LazyLock<[Field; 2]> =
+            LazyLock::new(|| [false, true].map(|it| Field::hashed(&Value::Bool(it))));
+        match value {
+            Value::Bool(truth) => TRUTHS[usize::from(*truth)],
+            _ => Field::hashed(value),
+        }
+    }
+
+    fn hashed(value: &Value<'_>) -> Field {
         Field::Other(SipHasher13::new().hash(&value.json()).h1)
     }
 }

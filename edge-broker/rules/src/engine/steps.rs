@@ -208,6 +208,19 @@ impl Step {
         !self.records.is_empty() || !self.messages.is_empty()
     }
 
+    fn mark(&mut self, partition: u32, next: i64) {
+        if (self.lists.get(&partition)).is_some_and(|it| it.offset < next) {
+            self.lists.remove(&partition);
+        }
+        match self.marks.last_mut() {
+            Some(last) if last.0 == partition => last.1 = next,
+            _ => {
+                self.marks.push((partition, next));
+                self.bytes += ENTRY_BYTES;
+            }
+        }
+    }
+
     pub(super) fn append(&mut self, later: Step) {
         for (partition, progress) in later.lists {
             if self.lists.insert(partition, progress).is_none() {
@@ -215,20 +228,7 @@ impl Step {
             }
         }
         for (partition, next) in later.marks {
-            if self
-                .lists
-                .get(&partition)
-                .is_some_and(|it| it.offset < next)
-            {
-                self.lists.remove(&partition);
-            }
-            match self.marks.last_mut() {
-                Some(last) if last.0 == partition => last.1 = next,
-                _ => {
-                    self.marks.push((partition, next));
-                    self.bytes += ENTRY_BYTES;
-                }
-            }
+            self.mark(partition, next);
         }
         self.records.extend(later.records);
         self.messages.extend(later.messages);
@@ -252,6 +252,16 @@ impl Steps {
             Some(last) if last.bytes + step.bytes <= STEP_BYTES_MAX => last.append(step),
             _ => self.0.push_back(step),
         }
+    }
+
+    /// Queues the progress over a message that gave nothing to store.
+    pub fn skip(&mut self, (partition, next): (u32, i64), counts: &Counts) {
+        let last = match self.0.back_mut() {
+            Some(last) if last.bytes <= STEP_BYTES_MAX => last,
+            _ => self.0.push_back_mut(Step::default()),
+        };
+        last.mark(partition, next);
+        last.counts += *counts;
     }
 
     pub fn is_empty(&self) -> bool {

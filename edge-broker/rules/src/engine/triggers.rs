@@ -155,10 +155,10 @@ impl Trigger {
         };
         let key = self.shape.key(row);
         let row = keyed(row, key.as_deref());
-        if !deadband.read(&row) {
+        let key = deadband.hash(&row);
+        if !deadband.read(key, &row) {
             return false;
         }
-        let key = deadband.hash(&row);
         let now_ms = mono_ms as i64;
         let is_new_key = deadband.written_ms(key).is_none();
         let is_change = deadband.compare(key, now_ms) != Comparison::Same;

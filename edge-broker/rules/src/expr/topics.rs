@@ -1,5 +1,9 @@
 //! Finds out what a condition says about MQTT topics, without a message.
 
+use std::hash::BuildHasher;
+
+use rustc_hash::FxBuildHasher;
+
 use super::{Column, Expr, Function, Row};
 
 /// A text that a condition compares `topic` with.
@@ -13,7 +17,10 @@ impl TopicPattern<'_> {
     fn fixed_part(&self) -> (Box<[u8]>, Match) {
         match self.text.split_once(['%', '_']).filter(|_| self.is_like) {
             Some((prefix, _)) => (prefix.as_bytes().into(), Match::Prefix),
-            None => (self.text.as_bytes().into(), Match::Whole),
+            None => {
+                let topic = self.text.as_bytes();
+                (topic.into(), Match::Whole(Topics::hash(topic)))
+            }
         }
     }
 }
@@ -24,7 +31,8 @@ pub struct Topics(Vec<(Box<[u8]>, Match)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Match {
-    Whole,
+    /// With the hash of the topic.
+    Whole(u32),
     Prefix,
 }
 
@@ -33,17 +41,26 @@ impl Topics {
         Topics(vec![(prefix.as_bytes().into(), Match::Prefix)])
     }
 
-    #[inline]
+    pub fn hash(topic: &[u8]) -> u32 {
+        FxBuildHasher.hash_one(topic) as u32
+    }
+
     pub fn contains(&self, topic: &[u8]) -> bool {
+        self.contains_hashed(Topics::hash(topic), || topic)
+    }
+
+    /// The same for a topic whose hash is known, which rules out most topics without their text.
+    #[inline]
+    pub fn contains_hashed<'t>(&self, hash: u32, topic: impl Fn() -> &'t [u8]) -> bool {
         self.0.iter().any(|(text, how)| match how {
-            Match::Whole => topic == &text[..],
-            Match::Prefix => topic.starts_with(text),
+            Match::Whole(own) => *own == hash && topic() == &text[..],
+            Match::Prefix => topic().starts_with(text),
         })
     }
 
     /// Whether there is exactly one topic.
     pub fn is_single(&self) -> bool {
-        matches!(self.0[..], [(_, Match::Whole)])
+        matches!(self.0[..], [(_, Match::Whole(_))])
     }
 }
 

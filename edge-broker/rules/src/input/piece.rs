@@ -16,6 +16,8 @@ use kafka_wire::{DECOMPRESSED_BYTES_MAX, RecordsBytes};
 use routes::{Routes, Viewer};
 use smol::lock::OnceCell;
 
+use crate::expr::Topics;
+
 /// Work on up to this many bytes is done inline. More would stall other tasks, so it runs on a
 /// blocking thread.
 pub const INLINE_BYTES_MAX: usize = 4 << 10;
@@ -54,10 +56,12 @@ pub struct Entry {
     pub offset: i64,
     /// The place of the record in `records`.
     pub place: usize,
-    pub bytes: u32,
+    /// The size of this record and all before it.
+    bytes_to: u32,
     topic: Range<u32>,
+    topic_hash: u32,
     /// Whether every rule counts it as read. It is not imported, or a message of a rule.
-    pub is_ordinary: bool,
+    is_ordinary: bool,
 }
 
 impl Decoded {
@@ -68,6 +72,7 @@ impl Decoded {
         let records = (!is_marker).then(|| batch.decompress(DECOMPRESSED_BYTES_MAX).ok());
         let mut is_whole = records.as_ref().is_none_or(Option::is_some);
         let (records, mut entries, mut topics) = (records.flatten(), Vec::new(), Vec::new());
+        let mut bytes_to = 0;
         for (place, record) in records.iter().flat_map(RecordsBytes::placed_views) {
             let Ok(record) = record else {
                 is_whole = false;
@@ -76,10 +81,12 @@ impl Decoded {
             let (view, start) = (viewer.view(record), topics.len() as u32);
             topics.extend_from_slice(view.topic().unwrap_or_default());
             let is_special = view.is_published_by_rule() || view.is_history();
+            bytes_to += record.parts().bytes() as u32;
             entries.push(Entry {
                 offset: record.offset,
                 place,
-                bytes: record.parts().bytes() as u32,
+                bytes_to,
+                topic_hash: Topics::hash(&topics[start as usize..]),
                 topic: start..topics.len() as u32,
                 is_ordinary: !is_special && record.header(READ_BY).is_none(),
             });
@@ -101,9 +108,30 @@ impl Decoded {
         }
     }
 
-    #[inline]
-    pub fn topic(&self, entry: &Entry) -> &[u8] {
-        &self.topics[entry.topic.start as usize..entry.topic.end as usize]
+    /// The number of the first entry from an offset on.
+    pub fn entry_at(&self, offset: i64) -> usize {
+        self.entries.partition_point(|it| it.offset < offset)
+    }
+
+    /// The numbers of the entries from an offset on that concern a rule with these topics.
+    pub fn select(&self, from: i64, topics: Option<&Topics>) -> Vec<u32> {
+        let mut numbers = Vec::new();
+        let first = self.entry_at(from);
+        for (number, entry) in (first as u32..).zip(&self.entries[first..]) {
+            let topic = || &self.topics[entry.topic.start as usize..entry.topic.end as usize];
+            if !entry.is_ordinary
+                || topics.is_none_or(|it| it.contains_hashed(entry.topic_hash, topic))
+            {
+                numbers.push(number);
+            }
+        }
+        numbers
+    }
+
+    /// The size of the records of some entries.
+    pub fn bytes_of(&self, numbers: Range<usize>) -> u64 {
+        let before = |number: usize| self.entries[..number].last().map_or(0, |it| it.bytes_to);
+        u64::from(before(numbers.end) - before(numbers.start))
     }
 
     pub fn bytes(&self) -> usize {

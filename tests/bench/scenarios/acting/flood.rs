@@ -100,12 +100,7 @@ fn cpu(options: &Options, clients: usize, config: &str) -> io::Result<Duration> 
     })?;
     wait_until("the rules have read all", Duration::from_secs(600), || {
         std::thread::sleep(Duration::from_millis(300));
-        let rules = gateway.json("rule list");
-        rules
-            .as_array()
-            .unwrap()
-            .iter()
-            .all(|it| it["waiting"] == 0)
+        gateway.have_rules_read_all()
     });
     Ok(threads::cpu(&gateway) - before)
 }

@@ -59,7 +59,7 @@ impl Message<'_> {
         let key = self.key_hash(&row);
         self.timers.restart(self.now, key);
         if let Some(deadband) = &mut self.deadband {
-            deadband.read(&row);
+            deadband.read(key, &row);
         }
         self.postpone(key, &row)
     }
@@ -72,7 +72,7 @@ impl Message<'_> {
         }
         let key = self.key_hash(row);
         if let Some(deadband) = &mut self.deadband {
-            deadband.read(row).then_some(())?;
+            deadband.read(key, row).then_some(())?;
         }
         if self.is_superseded(outlet, key, row) {
             self.step.counts.superseded = 1;
@@ -128,7 +128,8 @@ impl Message<'_> {
     fn is_superseded(&self, outlet: &Outlet, key: KeyHash, row: &Row<'_>) -> bool {
         let written_ms = || self.deadband.as_ref()?.written_ms(key);
         let now_ms = outlet.clock.wall_ms;
-        self.keeps_state(outlet)
+        self.newest.spool_clock_behind_ms.is_some()
+            && self.keeps_state(outlet)
             && (self.newest).supersedes(key, row.timestamp_ms, written_ms(), now_ms)
     }
 
