@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::{background, lock, within};
-use edge_site::{CursorWatch, Held, PartitionPlan, Priority, TopicPartition};
+use edge_site::{Awaiting, CursorWatch, Held, PartitionPlan, Priority, TopicPartition};
 use mqtt_door::Moment;
 use smol::future::FutureExt;
 use smol::{Task, Timer};
@@ -51,7 +51,13 @@ enum Event {
 
 /// Runs the uplink whenever this gateway leads, until it is stopped.
 async fn run(bridge: Arc<Bridge>) {
-    while let Some(committed) = bridge.shell.next_term().await {
+    loop {
+        // The leader's link is not known here, and is taken to be up.
+        let awaiting = bridge.await_early_commits();
+        let Some(committed) = bridge.shell.next_term().await else {
+            return;
+        };
+        drop(awaiting);
         let plan = committed.plans.get(&PartitionPlan::OF_CURSOR);
         let checkpoint = plan.map(|plan| Checkpoint::decode(&plan.bytes));
         let driver = Driver::new(bridge.clone(), checkpoint.unwrap_or_default());
@@ -76,6 +82,8 @@ struct Driver {
     timer: (Ms, Timer),
     /// The session's charge against the memory budget.
     held: Held,
+    /// Set while the session is connected.
+    awaiting: Option<Awaiting>,
 }
 
 impl Driver {
@@ -106,6 +114,7 @@ impl Driver {
             progress_at: None,
             timer: (Ms::MAX, Timer::never()),
             held: Held::of(local.site().memory().forwarder()),
+            awaiting: None,
             bridge,
         }
     }
@@ -158,6 +167,9 @@ impl Driver {
                 .is_some_and(|socket| socket.poll_progress(session, now));
             let outputs = session.poll_outputs(now);
             self.held.set(session.held_bytes());
+            if session.is_connected() != self.awaiting.is_some() {
+                self.awaiting = session.is_connected().then(|| bridge.await_early_commits());
+            }
             let deadline = session.deadline(now).unwrap_or(Ms::MAX);
             let poll_at = if is_polling { now + POLL_MS } else { Ms::MAX };
             (

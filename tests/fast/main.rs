@@ -13,6 +13,7 @@ mod anonymous;
 mod backlog;
 mod bridge;
 mod bridged_rules;
+mod button;
 mod central_commands;
 mod clients;
 mod commands;

@@ -9,6 +9,7 @@ use test_support::gateway::{Gateway, on_terminal};
 use test_support::gateways::{
     AGREED, Network, all_may_fail, both_vote, by_role, found, has, invite, leads,
 };
+use test_support::mqtt::Hello;
 use test_support::{assert_contains, needs_uptime, wait_until};
 
 /// Sends messages in, and then out through a gateway that does not lead. Each gateway delivers
@@ -168,4 +169,32 @@ fn the_time_in_a_spool_adds_to_the_age_of_a_command_but_a_wrong_date_does_not() 
     both_vote(&leader);
     publisher(follower.mqtt()).publish_acked("plant/set", b"live");
     assert_eq!(there.receive(), "north/plant/set live");
+}
+
+#[test]
+fn a_press_at_qos_0_crosses_at_once_from_each_gateway_also_after_a_takeover() {
+    let (network, upstream) = (Network::new(), Gateway::fresh());
+    let (relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
+    relay.take_down();
+    let config = format!("[storage]\ncommit_interval_ms_relaxed = 60000\n{uplink}{OUT}");
+    let mut site = Vec::from(network.site::<3>(|number| network.start(number, &config)));
+    all_may_fail(&site[0], 3);
+    let mut there = upstream.subscriber(&Hello::v3("lamp"), "north/plant/#", 0);
+    // Each wait is shorter than a relaxed commit. A takeover may repeat messages.
+    let mut await_payload = |payload: &str| while there.receive().1 != payload.as_bytes() {};
+    relay.bring_up();
+    for round in 0..2 {
+        let ready = format!("ready {round}");
+        publisher(site[0].mqtt()).publish_acked("plant/ready", ready.as_bytes());
+        await_payload(&ready);
+        for (number, gateway) in site.iter().enumerate() {
+            let (mut button, press) = (publisher(gateway.mqtt()), format!("{round}-{number}"));
+            button.publish("plant/button", press.as_bytes(), 0, false);
+            await_payload(&press);
+        }
+        if round == 0 {
+            site.remove(site.iter().position(leads).unwrap()).kill9();
+            wait_until("a new leader", AGREED, || site.iter().any(leads));
+        }
+    }
 }

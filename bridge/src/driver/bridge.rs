@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex};
 
 use alarm_codes::AlarmCode;
 use door::{lock, wall_ms};
-use edge_site::{ClockTrust, Cursor, CursorKind, PartitionPlan, TopicPartition};
+use edge_site::{
+    Awaiting, ClockTrust, Cursor, CursorKind, PartitionPlan, RationedBy, TopicPartition,
+};
 use mqtt_door::{Broker, LocalBroker};
 use smol::channel::{Receiver, Sender, bounded};
 use uplink::resend::Resender;
@@ -74,6 +76,21 @@ impl Bridge {
 
     pub(super) fn now(&self) -> Ms {
         self.shell.now()
+    }
+
+    /// Asks for early commits of the QoS 0 messages that the uplink sends.
+    pub(super) fn await_early_commits(&self) -> Awaiting {
+        let (settings, shell) = (self.settings.clone(), self.shell.clone());
+        (self.shell.site).await_early_commits(RationedBy::Site, move |message| {
+            let (line, topics) = (
+                settings
+                    .mapping
+                    .out_line(message.mqtt_topic, message.client),
+                shell.site.topics(),
+            );
+            let topic = topics.by_id(message.partition.topic);
+            line.is_some() && topic.is_some_and(|topic| shell.cursor.takes(topic))
+        })
     }
 
     /// Acts on the session, if there is one. The time is read under its lock.

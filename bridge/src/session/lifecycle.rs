@@ -74,6 +74,12 @@ impl Session {
         }
     }
 
+    pub(crate) fn is_connected(&self) -> bool {
+        self.connection
+            .as_ref()
+            .is_some_and(|it| it.is_established())
+    }
+
     pub(crate) fn is_stopped(&self) -> bool {
         self.is_stopping && self.connection.is_none() && self.inbox.is_empty()
     }

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::rights::{HISTORY, LAST};
-use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition};
+use edge_site::{Awaiting, CommittedFrame, FrameReadError, FrameReader, LogPosition, RationedBy};
 
 use crate::answer::parse_time;
-use crate::selection::{Tally, everywhere};
+use crate::selection::{Tally, batch_bytes, everywhere};
 use crate::{Direction, Filter, Found, History, LastValues, Reader, Selection, Stopping, go_on_if};
 
 /// How much of the new frames is read at once.
@@ -92,6 +92,7 @@ pub struct Feed {
     ahead: HashMap<Bytes, LogPosition>,
     frames: FrameReader,
     live: Option<Box<Live>>,
+    _awaiting: Awaiting,
 }
 
 /// The new frames that are being visited.
@@ -125,6 +126,9 @@ impl Feed {
             None => Stored::Last(Box::new(snapshot.last_values(filter.clone(), Bytes::new()))),
         };
         let frames = history.site().frames(Some(snapshot.frame + 1));
+        let awaited = filter.clone();
+        let awaiting = (history.site())
+            .await_early_commits(RationedBy::Site, move |it| awaited.matches(it.mqtt_topic));
         Ok(Feed {
             history: history.clone(),
             since_ms: replay.since_ms,
@@ -134,6 +138,7 @@ impl Feed {
             ahead: HashMap::new(),
             frames: frames.reading(READ_BYTES).read_committed(),
             live: None,
+            _awaiting: awaiting,
         })
     }
 
@@ -320,8 +325,4 @@ impl Live {
         }
         new
     }
-}
-
-fn batch_bytes(frame: &CommittedFrame) -> usize {
-    frame.batches.iter().map(|(_, it)| it.bytes().len()).sum()
 }

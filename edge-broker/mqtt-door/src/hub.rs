@@ -21,14 +21,14 @@
 //! A part may depend on those listed below it, and none depends on this module. Locks are held
 //! briefly, and never across an await or while a client's bytes are parsed.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 use door::Live;
 use door::accounts::Accounts;
 use edge_site::{AckLevel, AppendRequest, Gauge, Site, Ticket, TryAppendError, Urgency};
 use history::History;
-use routes::{Routes, RuleTriggers};
+use routes::Routes;
 use smol::lock::Semaphore;
 
 use crate::config::BrokerConfig;
@@ -83,7 +83,6 @@ pub(crate) struct Hub {
     pub(crate) answers: Semaphore,
     pub(crate) requests: ReadRequests,
     pub(crate) searches: SearchRequests,
-    pub(crate) rule_triggers: OnceLock<Arc<dyn RuleTriggers>>,
     read_turns: Arc<Semaphore>,
     submit: Waker,
 }
@@ -160,7 +159,6 @@ impl Hub {
             relay,
             sequencer,
             sys: Sys::default(),
-            rule_triggers: OnceLock::new(),
             requests: ReadRequests::default(),
             searches: SearchRequests::default(),
             read_turns: Arc::new(Semaphore::new(READS_MAX)),

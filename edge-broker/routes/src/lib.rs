@@ -40,9 +40,7 @@ pub use output::{
     retained_topic, spooled_header,
 };
 pub use own_time::{AHEAD_MS_MAX, Implausible, OWN_TIME, check_own_time, own_time_header};
-pub use publisher::{
-    Appending, Publisher, RULE_SENDER_PREFIX, RuleInput, RuleMessage, RuleTriggers,
-};
+pub use publisher::{Appending, Publisher, RULE_SENDER_PREFIX, RuleMessage};
 pub use record::{MqttTopics, TOPIC_HEADER};
 pub use reverse::ReverseRoutes;
 use template::{Template, Values, capture};

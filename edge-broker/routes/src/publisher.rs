@@ -1,7 +1,6 @@
 //! The interface by which rules publish. The MQTT door implements it.
 
 use std::pin::Pin;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use edge_site::{AppendRequest, TopicError};
@@ -41,28 +40,4 @@ pub trait Publisher: Send + Sync {
 
     /// Adds the messages to `request`, and appends the whole request atomically.
     fn append(&self, messages: Vec<RuleMessage>, request: AppendRequest) -> Appending<'_>;
-
-    /// Has the door ask `triggers` about QoS 0 messages from now on. Only the first call counts.
-    fn set_triggers(&self, triggers: Arc<dyn RuleTriggers>);
-}
-
-/// A QoS 0 message that is not in the log yet.
-#[derive(Clone, Copy, Debug)]
-pub struct RuleInput<'a> {
-    /// The topic of the log that it goes to.
-    pub topic: &'a str,
-    /// Its key there.
-    pub key: &'a [u8],
-    /// Its MQTT topic.
-    pub mqtt_topic: &'a [u8],
-    /// The client id of its sender.
-    pub client: &'a [u8],
-    /// Its payload.
-    pub payload: &'a [u8],
-}
-
-/// Tells the door which QoS 0 messages a rule is likely to act on.
-pub trait RuleTriggers: Send + Sync {
-    /// Whether the message is to be committed at once, because rules read only what is committed.
-    fn wants_commit(&self, input: &RuleInput<'_>) -> bool;
 }

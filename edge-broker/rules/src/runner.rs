@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use door::{background, lock, wall_ms};
+use edge_site::Awaiting;
 use edge_site::{ReadError, Site, TopicError};
 use history::History;
 use routes::{Publisher, RoutesNow};
@@ -27,7 +28,6 @@ use uplink::{Guard, Label, leadership};
 use self::age::Start;
 use self::retained::Copies;
 use self::run::Run;
-use self::triggers::SharedTriggers;
 use crate::input::Pieces;
 use crate::trial::Context;
 use crate::{Counts, Problem, RuleConfig, Trial, TrialScope, Zone, with_inherited_times};
@@ -50,7 +50,7 @@ pub struct Rules {
     copies: Arc<Copies>,
     publisher: Arc<dyn Publisher>,
     start: Arc<Start>,
-    triggers: Arc<SharedTriggers>,
+    awaiting: Mutex<Option<Awaiting>>,
     all: Mutex<Vec<(Arc<Shared>, Task<()>)>>,
 }
 
@@ -109,10 +109,8 @@ impl Rules {
         routes: RoutesNow,
         publisher: Arc<dyn Publisher>,
     ) -> Rules {
-        let triggers = Arc::new(SharedTriggers::new(history.site()));
-        publisher.set_triggers(triggers.clone());
         let rules = Rules {
-            triggers,
+            awaiting: Mutex::default(),
             history: history.clone(),
             time_zone: Mutex::default(),
             pieces: Arc::default(),
@@ -147,7 +145,8 @@ impl Rules {
             });
         }
         let routes = (self.routes)();
-        self.triggers.set(configs, routes.site_name(), &zone);
+        let place = (routes.site_name(), &zone);
+        *lock(&self.awaiting) = triggers::await_input(self.history.site(), configs, place);
         let read_interval = READ_INTERVAL_MIN + Duration::from_millis(configs.len() as u64);
         for (shared, _) in all.iter() {
             *lock(&shared.warnings) = shared.config.warnings(&routes);

@@ -26,6 +26,7 @@ mod consensus;
 pub mod coordinator;
 pub(crate) mod copy;
 mod disk;
+pub(crate) mod early_commits;
 mod events;
 pub(crate) mod fetch_session;
 pub(crate) mod lag;

@@ -73,6 +73,7 @@ pub use model::waiting::Waiting;
 pub use shell::damaged_read::{Reading, next_readable, read_up_to_damage};
 pub use shell::frame_reader::FrameReader;
 pub use shell::site::NAME_FILE;
+pub use shell::site::{Awaiting, RationedBy, Uncommitted};
 pub use shell::site::{
     CommitWatch, Cursor, CursorChanges, CursorWatch, Goal, LeadWatch, MembersWatch, SessionsWatch,
     Site, SpoolWatch,

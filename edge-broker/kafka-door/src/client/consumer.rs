@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use edge_site::{FetchSession, TopicId};
+use edge_site::{Awaiting, FetchSession, RationedBy, Site, TopicId, TopicPartition};
 
 use crate::budget::Permit;
 use crate::read::ReadAhead;
@@ -13,6 +13,8 @@ pub struct Consumer {
     /// The memory permit for the fetch session.
     pub permit: Permit,
     pub ahead: ReadAhead,
+    /// The partitions of its last fetch that waited, in order.
+    awaiting: Option<(Arc<[TopicPartition]>, Awaiting)>,
 }
 
 /// A partition as a request names it: by the name of its topic, or by the id.
@@ -29,6 +31,23 @@ impl Consumer {
             session: FetchSession::default(),
             permit,
             ahead: ReadAhead::default(),
+            awaiting: None,
         }
+    }
+
+    /// Asks for early commits of QoS 0 messages in these partitions. That also holds between two
+    /// fetches.
+    pub fn await_early_commits(&mut self, site: &Site, partitions: &[TopicPartition]) {
+        let mut partitions = partitions.to_vec();
+        partitions.sort_unstable();
+        self.awaiting.take_if(|(known, _)| **known != *partitions);
+        self.awaiting.get_or_insert_with(|| {
+            let partitions = Arc::<[TopicPartition]>::from(partitions);
+            let awaited = partitions.clone();
+            let awaiting = site.await_early_commits(RationedBy::Site, move |message| {
+                awaited.binary_search(&message.partition).is_ok()
+            });
+            (partitions, awaiting)
+        });
     }
 }

@@ -258,7 +258,12 @@ async fn poll(
             // Start watching and read again, because a commit may have happened just before the
             // watch.
             None => {
-                let partitions = resolved.iter().flatten().copied().collect();
+                let partitions = Vec::from_iter(resolved.iter().flatten().copied());
+                // A consumer that asks for more bytes prefers large answers to early ones.
+                if bytes_min <= 1 {
+                    let site = client.site().clone();
+                    client.consumer.await_early_commits(&site, &partitions);
+                }
                 watch = Some(client.site().watch_partitions(partitions));
             }
             Some(watch) => match downloaded {

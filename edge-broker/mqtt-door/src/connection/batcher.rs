@@ -11,9 +11,8 @@ use edge_site::core::FRAME_BYTES_MAX;
 use edge_site::state::ClientChange;
 use edge_site::{
     AckLevel, AppendRequest, Change, Goal, Items, Refused, TopicId, TopicPartition, TopicTable,
-    TopicWhenFull,
+    TopicWhenFull, Uncommitted,
 };
-use routes::RuleInput;
 
 use super::without_disk::Spare;
 use crate::codec::packet::{Publish, QoS};
@@ -28,7 +27,7 @@ use crate::router::Target;
 pub(super) struct Batch {
     pub(super) request: AppendRequest,
     pub(super) sent: Sent,
-    /// Whether a rule waits for one of its QoS 0 messages.
+    /// Whether a reader waits for one of its QoS 0 messages.
     pub(super) is_awaited: bool,
     class: Class,
 }
@@ -141,8 +140,8 @@ const CACHED_TOPIC_BYTES_MAX: usize = 256;
 /// Once a connection has this many appends in flight, its retained QoS 0 messages no longer wait
 /// for other traffic before they are written. That keeps the number of appends small.
 const RELAXED_IN_FLIGHT_MAX: usize = 32;
-/// Rules are asked about this many records of a batch. A longer batch is a flood or a backlog.
-const OFFERED_TO_RULES_MAX: usize = 32;
+/// Readers are asked about this many records of a batch. A longer batch is a flood or a backlog.
+const OFFERED_MAX: usize = 32;
 
 impl Batcher {
     /// The total size of the batched records in bytes.
@@ -317,7 +316,7 @@ impl Batcher {
             retained => (self.batch(class, bytes + retained_bytes), retained),
         };
         if batch.request.relaxed {
-            batch.offer_to_rules(hub, target, publish, &client_id);
+            batch.offer_to_readers(hub, target, publish, &client_id);
         }
         if publish.qos > QoS::AtMostOnce {
             let may_skip = publish.qos == QoS::AtLeastOnce
@@ -506,18 +505,18 @@ impl Batch {
         }
     }
 
-    /// Asks the rules whether a QoS 0 message may wait for other traffic before it is committed.
-    fn offer_to_rules(&mut self, hub: &Hub, target: &Target, publish: &Publish, client: &[u8]) {
-        if self.request.items.len() < OFFERED_TO_RULES_MAX
-            && let Some(triggers) = hub.rule_triggers.get()
-        {
-            self.is_awaited |= triggers.wants_commit(&RuleInput {
+    /// Asks whether a QoS 0 message may wait for other traffic before it is committed.
+    fn offer_to_readers(&mut self, hub: &Hub, target: &Target, publish: &Publish, client: &[u8]) {
+        if self.request.items.len() < OFFERED_MAX {
+            let message = Uncommitted {
                 topic: &target.topic.name,
+                partition: target.partition,
                 key: &target.key,
                 mqtt_topic: &publish.topic,
                 client,
                 payload: &publish.payload,
-            });
+            };
+            self.is_awaited = hub.site.grants_early_commit(&message, self.is_awaited);
         }
     }
 

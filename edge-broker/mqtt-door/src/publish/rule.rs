@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use edge_site::headers::VIA;
 use edge_site::{AppendRequest, TopicError};
-use routes::{Appending, Publisher, RuleMessage, RuleTriggers};
+use routes::{Appending, Publisher, RuleMessage};
 
 use super::RETAINED_HEADERS_BYTES;
 use super::batch::Batch;
@@ -56,10 +56,6 @@ impl Publisher for Hub {
             let outcome = batch.submit(self).await.outcome().await;
             outcome.map(drop).map_err(TopicError::Refused)
         })
-    }
-
-    fn set_triggers(&self, triggers: Arc<dyn RuleTriggers>) {
-        self.rule_triggers.get_or_init(|| triggers);
     }
 }
 

@@ -4,8 +4,7 @@
 //! so it is spent only on a message that is likely to give an output, and each rule has a limited
 //! number. A wrong guess costs a write or a second, and never changes a result.
 
-use edge_site::Now;
-use routes::RuleInput;
+use edge_site::{Now, Uncommitted};
 
 use super::deadband::{Comparison, Deadband};
 use super::message::keyed;
@@ -84,7 +83,7 @@ impl Triggers {
     }
 
     /// Returns whether a message gets a commit, and charges it to one of the rules that want it.
-    pub fn handle_input(&mut self, now: Now, input: &RuleInput<'_>) -> bool {
+    pub fn handle_input(&mut self, now: Now, input: &Uncommitted<'_>) -> bool {
         self.refill(now.mono_ms);
         let mut is_granted = false;
         for trigger in &mut self.all {
@@ -114,7 +113,7 @@ impl Triggers {
 }
 
 impl Trigger {
-    fn expects_output(&mut self, now: Now, input: &RuleInput<'_>) -> bool {
+    fn expects_output(&mut self, now: Now, input: &Uncommitted<'_>) -> bool {
         let row = Row {
             topic: Some(input.mqtt_topic),
             key: Some(input.key),

@@ -1,58 +1,38 @@
-//! Answers the MQTT door's question whether a QoS 0 message needs a commit at once.
+//! Asks the site to commit at once the QoS 0 messages on which a rule is likely to act.
 //!
-//! A follower answers it too, because its commit reaches the leader's rules like any other.
+//! A follower asks too, because its commit reaches the leader's rules like any other.
 
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use door::{lock, wall_ms};
-use edge_site::{Now, Site};
-use routes::{RuleInput, RuleTriggers};
+use door::wall_ms;
+use edge_site::{Awaiting, Now, RationedBy, Site};
 
 use crate::engine::Triggers;
 use crate::{RuleConfig, Zone};
 
-pub struct SharedTriggers {
-    site: Site,
-    started: Instant,
-    triggers: Mutex<Triggers>,
-    /// Whether there is any trigger. If not, messages skip the lock and the clock.
-    has_any: AtomicBool,
-}
-
-impl SharedTriggers {
-    pub fn new(site: &Site) -> SharedTriggers {
-        SharedTriggers {
-            site: site.clone(),
-            started: Instant::now(),
-            triggers: Mutex::default(),
-            has_any: AtomicBool::new(false),
+/// Returns `None` if no rule is in a hurry.
+pub fn await_input(
+    site: &Site,
+    configs: &[RuleConfig],
+    (site_name, zone): (&str, &Zone),
+) -> Option<Awaiting> {
+    let (mut triggers, started) = (Triggers::default(), Instant::now());
+    for config in configs {
+        // A rule with a mistake does not run, and raises its own alarm.
+        if let Ok(rule) = config.compile_at(site_name, zone) {
+            triggers.add(&config.from, rule);
         }
     }
-
-    pub fn set(&self, configs: &[RuleConfig], site_name: &str, zone: &Zone) {
-        let mut triggers = Triggers::default();
-        for config in configs {
-            // A rule with a mistake does not run, and raises its own alarm.
-            if let Ok(rule) = config.compile_at(site_name, zone) {
-                triggers.add(&config.from, rule);
-            }
-        }
-        self.has_any.store(!triggers.is_empty(), Ordering::Relaxed);
-        *lock(&self.triggers) = triggers;
+    if triggers.is_empty() {
+        return None;
     }
-}
-
-impl RuleTriggers for SharedTriggers {
-    fn wants_commit(&self, input: &RuleInput<'_>) -> bool {
-        if !self.has_any.load(Ordering::Relaxed) || self.site.is_wear_budget_spent() {
-            return false;
-        }
-        let now = Now {
-            mono_ms: self.started.elapsed().as_millis() as u64,
-            wall_ms: wall_ms(),
-        };
-        lock(&self.triggers).handle_input(now, input)
-    }
+    Some(
+        site.await_early_commits(RationedBy::Reader, move |message| {
+            let now = Now {
+                mono_ms: started.elapsed().as_millis() as u64,
+                wall_ms: wall_ms(),
+            };
+            triggers.handle_input(now, message)
+        }),
+    )
 }

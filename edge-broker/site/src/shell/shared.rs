@@ -30,6 +30,7 @@ use crate::shell::jobs::Jobs;
 use crate::shell::lock::{Mutex, RwLock};
 use crate::shell::log_reader::LogReader;
 use crate::shell::notify::Notify;
+use crate::shell::site::EarlyCommits;
 use crate::shell::uncompressed::{self, Uncompressed};
 use crate::shell::watchers::Watchers;
 
@@ -72,6 +73,7 @@ pub(crate) struct Shared {
     /// used when checking for removed records.
     pub commit_lags: Mutex<FxHashMap<TopicId, CommitLag>>,
     pub watchers: Watchers,
+    pub early_commits: EarlyCommits,
     /// The cursors of this gateway's configuration. `marks` holds the progress of the first one.
     pub own_cursors: RwLock<Vec<CursorConfig>>,
     pub cursor_marks: CursorMarks,
@@ -154,6 +156,7 @@ impl Shared {
             aborted: RwLock::default(),
             commit_lags: Mutex::default(),
             watchers: Default::default(),
+            early_commits: EarlyCommits::default(),
             own_cursors: RwLock::new(config.cursors()),
             current_config: RwLock::new(Arc::new(config.clone())),
             cursor_marks: Default::default(),

@@ -10,6 +10,7 @@ mod clients;
 mod contiguous_read;
 mod cursor;
 mod dates;
+mod early_commits;
 mod missed;
 mod partition_reader;
 mod peers;
@@ -33,6 +34,8 @@ use smol::future::FutureExt;
 
 pub use self::ack_wait::Goal;
 pub use self::cursor::{Cursor, CursorChanges, CursorWatch};
+pub(crate) use self::early_commits::EarlyCommits;
+pub use self::early_commits::{Awaiting, RationedBy, Uncommitted};
 pub use self::missed::RoundTrip;
 pub use self::partition_reader::{OnDamage, PartitionReader, Piece};
 pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};

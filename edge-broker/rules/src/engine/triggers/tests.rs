@@ -23,8 +23,9 @@ fn triggers(rules: &[RuleConfig]) -> Triggers {
 /// Offers a line of `TOPIC PAYLOAD`.
 fn offer(triggers: &mut Triggers, mono_ms: u64, line: &str) -> bool {
     let (topic, payload) = line.split_once(' ').unwrap();
-    let input = RuleInput {
+    let input = Uncommitted {
         topic: "mqtt",
+        partition: edge_site::LogPosition::start_of(0).partition,
         key: topic.as_bytes(),
         mqtt_topic: topic.as_bytes(),
         client: b"client",
