@@ -44,6 +44,9 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 /// that signals and reloads are handled even if the disk hangs.
 const FIRST_WRITE_MAX: Duration = Duration::from_secs(5);
 
+/// The most memory in spare buffers. They also take at most a 16th of the budget.
+const SPARE_BYTES_MAX: usize = 32 << 20;
+
 /// How the gateway ends if no error has occurred.
 enum End {
     Stop,
@@ -107,6 +110,7 @@ async fn serve(
     let watchdog = app
         .site
         .spawn("watchdog", systemd::feed_watchdog(app.site.clone()));
+    let _spares = door::spawn(keep_spare_blocks(app.site.memory().bytes_max()));
     let events = handle_events(signals, reloader, &app);
     let end = Box::pin(or(events, or(joined(&app), failed(&app)))).await;
     let restarts = matches!(end, Ok(End::Restart));
@@ -160,6 +164,15 @@ async fn handle_events(
     }
     log::info!("stopping");
     Ok(End::Stop)
+}
+
+/// Keeps freed buffers for the next large messages, but for no longer than a second.
+async fn keep_spare_blocks(budget_bytes: usize) {
+    heap::keep_spare_blocks(SPARE_BYTES_MAX.min(budget_bytes / 16));
+    loop {
+        door::tick::next().await;
+        heap::release_spare_blocks();
+    }
 }
 
 async fn joined(app: &App) -> Result<End, Failure> {

@@ -4,13 +4,17 @@
 //! library takes a lock for each, and one long-lived block keeps the free memory below it resident.
 //! mimalloc, on the other hand, retains megabytes per thread for each size of large block. The C
 //! library maps each large block separately, so its memory returns to the kernel when it is freed.
+//! Only a few are kept as spares, for up to a second.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::LazyLock;
+use std::sync::atomic::Ordering;
 
 use libmimalloc_sys::mi_malloc;
 use mimalloc::MiMalloc;
 use rustix::process::{Resource, getrlimit};
+
+use crate::spare::{Size, Spare};
 
 pub const SMALL_BYTES_MAX: usize = 64 << 10;
 
@@ -36,11 +40,31 @@ const SPARSE_BYTES_MIN: usize = match cfg!(target_env = "gnu") {
 /// A multiple of every supported page size.
 const PAGE_BYTES_MAX: usize = 64 << 10;
 
+static SPARE: Spare = Spare::new();
+
+/// The size in which a large block is kept as a spare. None is under `ulimit -d`.
+fn spare_size(layout: Layout) -> Option<Size> {
+    Size::of(layout).filter(|_| *BOUNDARY_BYTES == SMALL_BYTES_MAX)
+}
+
+/// Lets freed blocks of up to this size together wait for their next use.
+pub fn keep_spare_blocks(bytes_max: usize) {
+    SPARE.bytes_max.store(bytes_max, Ordering::Relaxed);
+}
+
+/// Returns the spare blocks to the kernel. A gateway calls it every second.
+#[allow(unsafe_code)]
+pub fn release_spare_blocks() {
+    // SAFETY: each block came from the C library with this layout, and nobody else has it.
+    (SPARE.drain()).for_each(|(block, layout)| unsafe { System.dealloc(block, layout) });
+}
+
 /// Chooses the allocator by the size of a block.
 pub struct BySize;
 
 // SAFETY: callers pass a block's actual size, so it returns to the allocator that it came from.
-// `realloc` moves every block that is or becomes small.
+// A block that can become a spare always has the layout of its `Size`. `realloc` moves every block
+// that is or becomes small, or such a one.
 #[allow(unsafe_code)]
 unsafe impl GlobalAlloc for BySize {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
@@ -50,7 +74,12 @@ unsafe impl GlobalAlloc for BySize {
                 mi_malloc(layout.size()).cast()
             },
             true => unsafe { MiMalloc.alloc(layout) },
-            false => unsafe { System.alloc(layout) },
+            false => match spare_size(layout) {
+                Some(size) => {
+                    (SPARE.take(size)).unwrap_or_else(|| unsafe { System.alloc(size.layout()) })
+                }
+                None => unsafe { System.alloc(layout) },
+            },
         }
     }
 
@@ -58,6 +87,7 @@ unsafe impl GlobalAlloc for BySize {
         if layout.size() <= *BOUNDARY_BYTES {
             return unsafe { MiMalloc.alloc_zeroed(layout) };
         }
+        let layout = spare_size(layout).map_or(layout, Size::layout);
         if layout.size() < SPARSE_BYTES_MIN {
             return unsafe { System.alloc_zeroed(layout) };
         }
@@ -71,15 +101,21 @@ unsafe impl GlobalAlloc for BySize {
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         match layout.size() <= *BOUNDARY_BYTES {
             true => unsafe { MiMalloc.dealloc(block, layout) },
-            false => unsafe { System.dealloc(block, layout) },
+            false => match spare_size(layout) {
+                Some(size) if SPARE.keep(size, block) => {}
+                size => unsafe { System.dealloc(block, size.map_or(layout, Size::layout)) },
+            },
         }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-        match layout.size().min(bytes) <= *BOUNDARY_BYTES {
-            false => unsafe { System.realloc(block, layout, bytes) },
-            true => unsafe {
-                let moved = self.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
+        let wanted = unsafe { Layout::from_size_align_unchecked(bytes, layout.align()) };
+        let is_large = layout.size().min(bytes) > *BOUNDARY_BYTES;
+        match (spare_size(layout), spare_size(wanted)) {
+            (Some(size), Some(same)) if size == same => block,
+            (None, None) if is_large => unsafe { System.realloc(block, layout, bytes) },
+            _ => unsafe {
+                let moved = self.alloc(wanted);
                 if !moved.is_null() {
                     moved.copy_from_nonoverlapping(block, layout.size().min(bytes));
                     self.dealloc(block, layout);
@@ -145,6 +181,23 @@ mod tests {
             unsafe { clear(block.as_mut_ptr(), block.len(), advice) };
             assert!(block.iter().all(|byte| *byte == 0), "{advice}");
         }
+    }
+
+    #[test]
+    fn a_block_keeps_its_contents_through_all_sizes_and_a_zeroed_one_is_never_a_dirty_spare() {
+        keep_spare_blocks(8 << 20);
+        let all = Vec::from_iter((0..3 << 20).map(|at: u32| (at % 251) as u8));
+        let lengths = (0..all.len()).step_by(9973);
+        let mut block = Vec::new();
+        for length in lengths.clone().chain(lengths.rev()) {
+            block.extend_from_slice(&all[block.len().min(length)..length]);
+            block.truncate(length);
+            block.shrink_to_fit();
+            assert!(block == all[..length], "{length}");
+            drop(black_box(block.clone()));
+            assert!(black_box(vec![0_u8; length]) == [0].repeat(length));
+        }
+        release_spare_blocks();
     }
 
     #[test]

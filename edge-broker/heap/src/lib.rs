@@ -5,6 +5,9 @@
 //! not safe Rust.
 
 mod by_size;
+mod spare;
+
+pub use by_size::{keep_spare_blocks, release_spare_blocks};
 
 #[global_allocator]
 static HEAP: by_size::BySize = by_size::BySize;

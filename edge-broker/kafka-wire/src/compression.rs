@@ -94,6 +94,7 @@ pub(crate) fn compress<R>(
         let is_smaller = !compressed.is_empty() && compressed.len() < from.len();
         let result = then(is_smaller.then_some(compressed));
         compressor.buffer.shrink_to(BUFFER_BYTES_RETAINED);
+        compressor.lz4.iter_mut().for_each(lz4::Context::shrink);
         result
     })
 }
@@ -133,14 +134,14 @@ struct Compressor {
 }
 
 impl Compressor {
-    /// Compresses `from`. Returns an empty slice if the codec fails.
+    /// Compresses `from`. Returns an empty slice if the codec fails or gives up.
     fn compress(&mut self, codec: Compression, from: &[u8]) -> &[u8] {
         let to = &mut self.buffer;
         to.clear();
         match codec {
             Compression::None => {}
             Compression::Gzip => self.gzip.get_or_insert_default().compress(from, to),
-            Compression::Lz4 => self.lz4.get_or_insert_default().compress(from, to),
+            Compression::Lz4 => return self.lz4.get_or_insert_default().compress(from),
             Compression::Snappy => self.snappy.get_or_insert_default().compress(from, to),
             Compression::Zstd => self.zstd.get_or_insert_default().compress(from, to),
         }

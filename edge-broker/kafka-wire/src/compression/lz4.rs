@@ -36,47 +36,62 @@ const DICTIONARY_FLAG: u8 = 1;
 /// matches. JSON then becomes smaller and is packed and unpacked faster, also in small blocks.
 pub(super) struct Context {
     table: CompressTable,
+    /// It keeps its length, so that it need not be cleared for each batch.
+    buffer: Vec<u8>,
 }
 
 impl Default for Context {
     fn default() -> Self {
         Self {
             table: CompressTable::large(),
+            buffer: Vec::new(),
         }
     }
 }
 
 impl Context {
-    pub(super) fn compress(&mut self, from: &[u8], to: &mut Vec<u8>) {
+    /// Returns the frame, or nothing if the only block would not become smaller.
+    pub(super) fn compress(&mut self, from: &[u8]) -> &[u8] {
         let size = BLOCK_SIZES
             .into_iter()
             .find(|(_, bytes, _)| from.len() <= *bytes);
         let (code, block_bytes, header_checksum) = size.unwrap_or(BLOCK_SIZES[3]);
-        to.extend_from_slice(&MAGIC);
-        to.extend_from_slice(&[FLAGS, code << 4, header_checksum]);
+        let mut end = self.put(0, &MAGIC);
+        end = self.put(end, &[FLAGS, code << 4, header_checksum]);
         for block in from.chunks(block_bytes) {
-            self.block(block, to);
+            let start = end + 4;
+            self.grow_to(start + get_maximum_output_size(block.len()));
+            let to = &mut self.buffer[start..];
+            let length = match compress_into_with_table(block, to, &mut self.table) {
+                Ok(length) if length < block.len() => length as u32,
+                _ if block.len() == from.len() => return &[],
+                _ => {
+                    self.put(start, block);
+                    block.len() as u32 | STORED_BIT
+                }
+            };
+            end = self.put(end, &length.to_le_bytes()) + (length & !STORED_BIT) as usize;
         }
-        to.extend_from_slice(&[0; 4]);
+        end = self.put(end, &[0; 4]);
+        &self.buffer[..end]
     }
 
-    fn block(&mut self, block: &[u8], to: &mut Vec<u8>) {
-        let length_at = to.len();
-        let start = length_at + 4;
-        to.resize(start + get_maximum_output_size(block.len()), 0);
-        let written = compress_into_with_table(block, &mut to[start..], &mut self.table);
-        let length = match written {
-            Ok(length) if length < block.len() => {
-                to.truncate(start + length);
-                length as u32
-            }
-            _ => {
-                to.truncate(start);
-                to.extend_from_slice(block);
-                block.len() as u32 | STORED_BIT
-            }
-        };
-        to[length_at..start].copy_from_slice(&length.to_le_bytes());
+    /// Frees a buffer that one huge batch has grown.
+    pub(super) fn shrink(&mut self) {
+        self.buffer.truncate(BUFFER_BYTES_RETAINED);
+        self.buffer.shrink_to(BUFFER_BYTES_RETAINED);
+    }
+
+    /// Returns the end of the bytes.
+    fn put(&mut self, at: usize, bytes: &[u8]) -> usize {
+        let end = at + bytes.len();
+        self.grow_to(end);
+        self.buffer[at..end].copy_from_slice(bytes);
+        end
+    }
+
+    fn grow_to(&mut self, bytes: usize) {
+        self.buffer.resize(bytes.max(self.buffer.len()), 0);
     }
 }
 

@@ -119,9 +119,26 @@ fn a_bomb_allocates_no_more_than_the_cap() {
 }
 
 #[test]
+fn lz4_gives_up_on_a_picture_and_keeps_one_as_it_is_within_a_larger_batch() {
+    let mut rng = fastrand::Rng::with_seed(7);
+    let picture = Vec::from_iter((0..4 << 20).map(|_| rng.u8(..)));
+    let mut compressor = Compressor::default();
+    assert_eq!(
+        compressor.compress(Compression::Lz4, &picture[..100_000]),
+        []
+    );
+    // Each frame follows a larger one in the same buffer.
+    for plain in [[picture, telemetry(100_000)].concat(), telemetry(1000)] {
+        let frame = compressor.compress(Compression::Lz4, &plain);
+        assert!(frame.len() < plain.len());
+        assert!(decompress(Compression::Lz4, frame, plain.len()).unwrap() == plain);
+    }
+}
+
+#[test]
 fn lz4_frames_are_read_and_written_as_the_reference_library_does() {
     use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
-    for size in [10, 60_000, 70_000, 300_000, 1_500_000, 5_000_000] {
+    for size in [200, 60_000, 70_000, 300_000, 1_500_000, 5_000_000] {
         let plain = telemetry(size);
         let mut theirs = Vec::new();
         FrameDecoder::new(&compress(Compression::Lz4, &plain)[..])
@@ -197,7 +214,7 @@ fn a_claimed_length_beyond_reason_allocates_nothing() {
         "{refused:?}"
     );
     // LZ4: a block length of 2 GiB in a frame of a few bytes.
-    let mut lz4 = compress(Compression::Lz4, b"abc");
+    let mut lz4 = compress(Compression::Lz4, &[7; 100]);
     lz4[7..11].copy_from_slice(&[0xff, 0xff, 0xff, 0x7f]);
     let refused = decompress(Compression::Lz4, &lz4, 1 << 30);
     assert!(

@@ -143,14 +143,15 @@ impl Shared {
         committed: u64,
         listens_since: Instant,
     ) -> Shared {
+        let copies_bytes_max = memory.recent.bytes_max() / uncompressed::SHARE_DIVISOR;
         Shared {
             inbox: Inbox::new(memory.queue.clone(), config.queue_count_max),
             committed: Notify::default(),
             recent: Mutex::new(FrameCache::new(
-                memory.recent.bytes_max() - uncompressed::BYTES_MAX,
+                memory.recent.bytes_max() - copies_bytes_max,
                 committed,
             )),
-            uncompressed: Mutex::default(),
+            uncompressed: Mutex::new(Uncompressed::new(copies_bytes_max)),
             memory,
             marks: RwLock::default(),
             aborted: RwLock::default(),

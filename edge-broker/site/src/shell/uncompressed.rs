@@ -7,8 +7,8 @@ use edge_log::TopicPartition;
 use kafka_wire::{Compression, RecordBatch};
 use rustc_hash::FxHashMap;
 
-/// The size limit for all copies. It comes out of the memory budget's share for recent frames.
-pub(crate) const BYTES_MAX: usize = 512 << 10;
+/// The copies may take the memory budget's share for recent frames, divided by this number.
+pub(crate) const SHARE_DIVISOR: usize = 4;
 
 /// The partition, offset and term of a batch. A leader assigns each offset once, so the copy from a
 /// frame that was never committed cannot be mistaken for the batch that replaced it.
@@ -20,22 +20,31 @@ fn key(tp: TopicPartition, batch: &RecordBatch) -> Key {
 }
 
 /// The copies that nobody has taken yet.
-#[derive(Default)]
 pub(crate) struct Uncompressed {
     copies: FxHashMap<Key, RecordBatch>,
     bytes: usize,
+    bytes_max: usize,
     is_wanted: bool,
 }
 
 impl Uncompressed {
+    pub fn new(bytes_max: usize) -> Uncompressed {
+        Uncompressed {
+            copies: FxHashMap::default(),
+            bytes: 0,
+            bytes_max,
+            is_wanted: false,
+        }
+    }
+
     /// Keeps these copies if they fit, and returns whether more are wanted.
     pub fn add(&mut self, copies: Vec<(TopicPartition, RecordBatch)>) -> bool {
         for (tp, copy) in copies {
             self.bytes += copy.bytes().len();
             self.copies.insert(key(tp, &copy), copy);
         }
-        if self.bytes > BYTES_MAX {
-            *self = Uncompressed::default();
+        if self.bytes > self.bytes_max {
+            *self = Uncompressed::new(self.bytes_max);
         }
         self.is_wanted
     }
@@ -50,7 +59,7 @@ impl Uncompressed {
         self.is_wanted |= batch.compression() != Compression::None;
         let copy = self.copies.remove(&key(tp, batch))?;
         self.bytes -= copy.bytes().len();
-        let records = |it: &RecordBatch| it.decompress(BYTES_MAX).map(|it| it.bytes().clone());
+        let records = |it: &RecordBatch| it.decompress(self.bytes_max).map(|it| it.bytes().clone());
         debug_assert!(records(&copy) == records(batch));
         Some(copy)
     }
@@ -82,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_copy_stands_only_for_its_own_batch() {
-        let (mut kept, (copy, batch)) = (Uncompressed::default(), batches(7, 2));
+        let (mut kept, (copy, batch)) = (Uncompressed::new(512 << 10), batches(7, 2));
         kept.add(vec![(partition(0), copy.clone())]);
         assert!(kept.take(partition(1), &batch).is_none());
         assert!(kept.take(partition(0), &batches(8, 2).1).is_none());
@@ -92,7 +101,7 @@ mod tests {
 
     #[test]
     fn copies_are_wanted_for_as_long_as_they_are_taken() {
-        let (mut kept, tp) = (Uncompressed::default(), partition(0));
+        let (mut kept, tp) = (Uncompressed::new(512 << 10), partition(0));
         assert!(!kept.add(Vec::new()));
         assert!(kept.take(tp, &batches(0, 1).1).is_none());
         for (copy, batch) in (1..10).map(|offset| batches(offset, 1)) {

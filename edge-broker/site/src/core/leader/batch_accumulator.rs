@@ -17,7 +17,7 @@ const PLAIN_BYTES_MAX: usize = 3 << 10;
 
 /// The batch sizes for which an uncompressed copy is made. A smaller batch is not worth it, and a
 /// larger one takes too much memory.
-const COPY_BYTES: Range<usize> = PLAIN_BYTES_MAX..256 << 10;
+const COPY_BYTES: Range<usize> = PLAIN_BYTES_MAX..1 << 20;
 
 /// The batches of a frame that is being built. Records of the same partition share a batch.
 pub(super) struct BatchAccumulator {
