@@ -5,7 +5,8 @@ mod foreign;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::time::Instant;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use kafka_wire::{Compression, Header, Record};
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use test_support::gateway::{Gateway, Setup, ask_on, command_on, program};
 use test_support::mqtt::{Hello, SOON};
 use test_support::process::Process;
 use test_support::raw_kafka::topics::batch_of;
+use test_support::shim::{Shim, SyncFaults};
 use test_support::tools::{output_of, stdout_of};
 use test_support::transaction::Job;
 use test_support::{
@@ -364,19 +366,26 @@ fn an_import_that_was_cut_off_goes_on_and_keeps_the_order_of_each_key() {
     const COUNT: u64 = 4000;
     let (dir, files) = (scratch(), scratch());
     let file = saved(files.path(), "n", numbered(COUNT, 1000));
-    let gateway = Gateway::start(dir.path());
+    let faults = SyncFaults::new(&files.path().join("faults"));
+    let shim = Shim::watching(dir.path()).steered_by(&faults);
+    let gateway = Setup::on(dir.path()).shim(&shim).start();
     gateway.command("topic create n --partitions 3 max.message.bytes=20000");
     let mut import = program();
     import.args(["import", "messages", &file, "--data"]);
     let import = Process::merged(import.arg(dir.path()));
+    // The disk works only for a moment between two questions, so the import gets hardly further.
     wait_until("a part is stored", SOON, || {
+        faults.stall_for(Duration::ZERO);
+        sleep(Duration::from_millis(12));
+        faults.stall_for(Duration::from_secs(1));
         gateway.json("topic describe n")["records"] != 0
     });
     gateway.kill9();
     drop(import);
 
     let gateway = Gateway::start(dir.path());
-    let result = gateway.json(&format!("import messages {file}"));
+    // Without the mark of history, more messages fit into a part, so it goes on within one.
+    let result = gateway.json(&format!("import messages {file} --publish"));
     assert_ne!(result["skipped"], 0, "{result}");
     let mut log = gateway.log("n");
     assert!(log.iter().any(|one| one.partition == 2));
@@ -384,6 +393,30 @@ fn an_import_that_was_cut_off_goes_on_and_keeps_the_order_of_each_key() {
     let found: Vec<u64> = log.iter().map(|one| one.value.parse().unwrap()).collect();
     let sent = (0..50).flat_map(|key| (key..COUNT).step_by(50));
     assert_eq!(found, sent.collect::<Vec<_>>());
+}
+
+#[test]
+fn a_file_that_outgrows_the_memory_needs_a_temporary_file_and_leaves_none() {
+    let (gateway, dir) = (Gateway::fresh(), scratch());
+    let mut random = fastrand::Rng::with_seed(1);
+    let mut noise = || String::from_iter((0..100_000).map(|_| random.alphanumeric()));
+    let values = Vec::from_iter((0..120).map(|_| noise()));
+    let line = |value| format!(r#"{{"topic":"n","timestamp_ms":5,"value":"{value}"}}"#) + "\n";
+    let file = saved(dir.path(), "n", String::from_iter(values.iter().map(line)));
+    let folder = dir.path().join("temporary");
+    let import = || {
+        let mut command = program();
+        command.args(["import", "messages", &file, "--data"]);
+        command.arg(data_of(&gateway)).env("TMPDIR", &folder);
+        command.output().unwrap()
+    };
+    let refusal = complaints(&import());
+    assert_contains(&refusal, "set TMPDIR to a folder with space");
+    assert_contains(&refusal, "no message was stored");
+    fs::create_dir(&folder).unwrap();
+    assert!(import().status.success());
+    assert!(gateway.values("n") == values);
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
 }
 
 #[test]

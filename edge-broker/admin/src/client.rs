@@ -74,6 +74,15 @@ impl Gateway {
         parse(&self.exchange(Method::POST, path, encode(request)?)?)
     }
 
+    /// The same for a request that is not JSON.
+    pub fn ask_with_bytes<A: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: Vec<u8>,
+    ) -> Result<A, Failure> {
+        parse(&self.exchange(Method::POST, path, body.into())?)
+    }
+
     /// Sends a GET request, and parses the JSON response.
     pub fn get<A: DeserializeOwned>(&self, path: &str) -> Result<A, Failure> {
         parse(&self.exchange(Method::GET, path, NO_REQUEST)?)

@@ -53,7 +53,8 @@ pub use merge::{Merger, merge};
 pub use murmur2::{murmur2, partition_for_key};
 pub use origin::CopyVerdict;
 pub use record::{
-    Header, HeaderViews, Record, RecordParts, RecordView, key_and_value, record_bytes,
+    Header, HeaderViews, Record, RecordParts, RecordView, are_valid_parts, key_and_value,
+    record_bytes,
 };
 pub use records::{DECOMPRESSED_BYTES_MAX, RecordViews, Records, RecordsBytes};
 pub use validate::{BatchRules, InvalidBatch, Validated};

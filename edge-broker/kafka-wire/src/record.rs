@@ -103,6 +103,13 @@ pub fn key_and_value(parts: &[u8]) -> Option<[Option<&[u8]>; 2]> {
     Some([parts.nullable()?, parts.nullable()?])
 }
 
+/// Whether these are whole parts, as [`RecordParts::put`] writes them.
+#[must_use]
+pub fn are_valid_parts(parts: &[u8]) -> bool {
+    let mut parts = Cursor::new(parts);
+    parts.nullable().and(parts.nullable()).is_some() && HeaderViews::read(parts).is_ok()
+}
+
 #[inline]
 fn nullable_len(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varlong_len(bytes.len() as i64) + bytes.len())

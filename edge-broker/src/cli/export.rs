@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use formats::TimeUnit;
 
 use super::Common;
 
@@ -74,15 +75,6 @@ pub enum FileFormat {
     Csv,
     /// The lines of an archive, in which each field has one type, for query engines.
     Flat,
-}
-
-/// Units of a time that is a number since 1970.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum TimeUnit {
-    S,
-    Ms,
-    Us,
-    Ns,
 }
 
 /// Store messages that `export` has written, with their keys, headers and times.

@@ -1,17 +1,11 @@
 //! `export`: the messages of a gateway, its data folder or its archive, as JSON lines or CSV.
 //!
-//! `import` reads such files back in. It opens them with `input`, and parses them with `rows`.
+//! `import` reads such files back in. It opens them with `input`, and the package `formats` parses
+//! them.
 
 mod archive;
-pub mod csv;
 mod import;
 mod input;
-mod json;
-mod rows;
-mod span;
-#[cfg(test)]
-mod tests;
-mod time;
 
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
@@ -25,6 +19,7 @@ use admin::messages::Message;
 use admin::messages::export::{ExportRequest, News, chunks};
 use door::{Syntax, escape, escape_as};
 use edge_site::Site;
+use formats::csv;
 use history::History;
 use host::failure::{Exit, Failure};
 use host::table::counted;

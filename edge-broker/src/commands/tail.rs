@@ -7,12 +7,12 @@ use admin::api::path;
 use admin::record::{Blob, Line, Streamed, hex};
 use admin::tail::{Query, Start};
 use door::{Syntax, escape, escape_as};
+use formats::csv;
 use host::failure::Failure;
 use host::times;
 use host::units::show_time;
 use rustix::event::{PollFd, PollFlags, poll};
 
-use super::export::csv;
 use super::format::Format;
 use super::on_write_error;
 use crate::cli::TailArgs;

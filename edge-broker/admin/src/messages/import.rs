@@ -14,14 +14,15 @@ use edge_site::state::{Writer, Written};
 use edge_site::{
     AckLevel, AppendRequest, Change, RecordBatch, Site, Topic, TopicPartition, is_internal,
 };
-use kafka_wire::{BatchBuilder, CopyVerdict, partition_for_key};
+use kafka_wire::{
+    BatchBuilder, CopyVerdict, are_valid_parts, key_and_value, partition_for_key, record_bytes,
+};
 use routes::raised_limit;
 use serde::{Deserialize, Serialize};
 
-use super::Message;
 use crate::App;
 use crate::commands::{no_such_topic, raise_limit, refuse_append, refuse_topic};
-use crate::http::{Refused, parse};
+use crate::http::Refused;
 
 /// Largest batch of several messages.
 const BATCH_BYTES_MAX: usize = 128 << 10;
@@ -67,7 +68,8 @@ pub struct Prepared {
     pub created: Vec<String>,
 }
 
-/// The next messages of a file.
+/// The start of a request to store a part. It is in postcard, and its [`Incoming`] messages follow:
+/// less than a megabyte of them, or a single one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Store {
     /// The id from [`Prepared`].
@@ -76,8 +78,64 @@ pub struct Store {
     pub stored: u64,
     /// Whether messages keep their original partitions instead of being partitioned by key.
     pub keep_partitions: bool,
-    /// Less than a megabyte of messages, or a single one.
-    pub messages: Vec<Message>,
+    /// The number of messages at the start of the part that an earlier run has stored.
+    pub skipped: u64,
+}
+
+impl Store {
+    /// The body of the request.
+    pub fn with(&self, messages: &[u8]) -> Vec<u8> {
+        let mut body = Vec::new();
+        append(&mut body, self);
+        body.extend_from_slice(messages);
+        body
+    }
+}
+
+/// A message of a file.
+#[derive(Debug, Deserialize)]
+pub struct Incoming<'a> {
+    /// The topic of the log.
+    pub topic: &'a str,
+    /// Its partition in the file.
+    pub partition: u32,
+    /// Its time.
+    pub timestamp_ms: i64,
+    /// Its key, value and headers, as `RecordParts::put` writes them.
+    pub parts: &'a [u8],
+}
+
+impl Incoming<'_> {
+    /// Appends it to the messages of a part.
+    pub fn put(&self, messages: &mut Vec<u8>) {
+        // postcard would copy the parts byte by byte.
+        append(
+            messages,
+            &(
+                self.topic,
+                self.partition,
+                self.timestamp_ms,
+                self.parts.len(),
+            ),
+        );
+        messages.extend_from_slice(self.parts);
+    }
+}
+
+fn append(to: &mut Vec<u8>, value: &impl Serialize) {
+    // Serialising these plain types cannot fail.
+    let _ = postcard::to_extend(value, to);
+}
+
+fn take<'a, T: Deserialize<'a>>(from: &mut &'a [u8]) -> Result<T, Refused> {
+    let (value, rest) = postcard::take_from_bytes(from).map_err(|_| not_understood())?;
+    *from = rest;
+    Ok(value)
+}
+
+fn not_understood() -> Refused {
+    Refused::bad_request("the messages are not understood")
+        .fix("command and gateway should be of one version: edge-broker --version")
 }
 
 /// Checks that the topics take all messages of the file, and creates those that are missing.
@@ -183,11 +241,13 @@ async fn stored(site: &Site, id: u64) -> Result<u64, Refused> {
 /// Atomically stores the messages of the [`Store`] in `body`. Returns the total stored so far.
 pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
     let (_guard, handle) = (STORE_LOCK.lock().await, site.clone());
-    // Parsing and batching take milliseconds, which is too long to block the executor.
+    // Batching takes milliseconds, which is too long to block the executor.
     let packed = background::unblock(move || {
-        let part: Store = parse(&body)?;
-        let batches = batches(&handle, &part)?;
-        Ok::<_, Refused>((part.id, part.stored, part.messages.len(), batches))
+        let mut messages = &body[..];
+        let part: Store = take(&mut messages)?;
+        let batches = batches(&handle, &part, messages)?;
+        let count: u32 = batches.iter().map(|(_, batch)| batch.record_count()).sum();
+        Ok::<_, Refused>((part.id, part.stored, count, batches))
     });
     let (id, before, count, mut batches) = packed.await?;
     if site.knows_marks().await {
@@ -199,7 +259,7 @@ pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
     if stored(site, id).await? != before {
         return Err(Refused::conflict("another import of this file is running"));
     }
-    let after = before + count as u64;
+    let after = before + u64::from(count);
     let Some(&(tp, _)) = batches.first() else {
         return Ok(after);
     };
@@ -212,25 +272,35 @@ pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
 }
 
 /// Builds the batches for a part, preserving the order of messages within each partition.
-fn batches(site: &Site, part: &Store) -> Result<Vec<(TopicPartition, RecordBatch)>, Refused> {
+fn batches(
+    site: &Site,
+    part: &Store,
+    mut messages: &[u8],
+) -> Result<Vec<(TopicPartition, RecordBatch)>, Refused> {
     let (table, mut open, mut done) = (site.topics(), BTreeMap::new(), Vec::new());
     let compression = site.current_config().compression;
-    for message in &part.messages {
-        let topic = table.get(&message.topic).filter(|it| !it.is_internal());
-        let topic: &Arc<Topic> = topic.ok_or_else(|| no_such_topic(site, &message.topic))?;
-        let record = message.record();
-        let record = record.ok_or_else(|| Refused::bad_request("hex digits are wrong"))?;
-        let tp = topic.partition(match &record.key {
+    for _ in 0..part.skipped {
+        take::<Incoming<'_>>(&mut messages)?;
+    }
+    while !messages.is_empty() {
+        let message: Incoming<'_> = take(&mut messages)?;
+        let topic = table.get(message.topic).filter(|it| !it.is_internal());
+        let topic: &Arc<Topic> = topic.ok_or_else(|| no_such_topic(site, message.topic))?;
+        let parts = key_and_value(message.parts).filter(|_| are_valid_parts(message.parts));
+        let [key, _] = parts.ok_or_else(not_understood)?;
+        let tp = topic.partition(match key {
             Some(key) if !part.keep_partitions => partition_for_key(key, topic.partitions),
             _ => message.partition % topic.partitions,
         });
         let new = || BatchBuilder::new(compression);
         let builder = open.entry(tp).or_insert_with(new);
         let bytes_max = BATCH_BYTES_MAX.min(topic.config.max_message_bytes as usize);
-        if !builder.is_empty() && builder.bytes_estimate() + record.bytes() > bytes_max {
+        if !builder.is_empty()
+            && builder.bytes_estimate() + record_bytes(message.parts.len()) > bytes_max
+        {
             done.push((tp, builder.build(0, -1)));
         }
-        builder.push(&record);
+        builder.push_written(message.timestamp_ms, message.parts);
     }
     let rest = open.into_iter();
     done.extend(rest.map(|(tp, mut builder)| (tp, builder.build(0, -1))));

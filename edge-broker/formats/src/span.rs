@@ -49,10 +49,11 @@ impl<'t> Span<'t> {
             _ => &[],
         };
         std::iter::from_fn(move || {
-            rest = &rest[rest.iter().position(|it| !b",: \t\r\n".contains(it))?..];
-            let mut values = Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
-            values.next()?.ok()?;
-            rest.split_off(..values.byte_offset()).map(Span)
+            while let [b',' | b':' | b' ' | b'\t' | b'\r' | b'\n', next @ ..] = rest {
+                rest = next;
+            }
+            let value = rest.split_off(..length_of_first(rest))?;
+            (!value.is_empty()).then_some(Span(value))
         })
     }
 
@@ -69,7 +70,7 @@ impl<'t> Span<'t> {
         if inner.len() > bytes_max && decoded_bytes_min(inner) > bytes_max {
             return None;
         }
-        if !inner.contains(&b'\\') {
+        if memchr::memchr(b'\\', inner).is_none() {
             return Some(inner.into());
         }
         let bytes = Deserializer::from_slice(self.0).deserialize_bytes(Unescaped);
@@ -80,11 +81,43 @@ impl<'t> Span<'t> {
     }
 
     /// The content of a short string, or else the beginning of the value as it was written.
+    pub fn bytes(self) -> Cow<'t, [u8]> {
+        let beginning = || self.0[..self.0.len().min(TEXT_BYTES_MAX)].into();
+        self.string(TEXT_BYTES_MAX).unwrap_or_else(beginning)
+    }
+
+    /// The same as text.
     pub fn text(self) -> Cow<'t, str> {
-        match self.string(TEXT_BYTES_MAX) {
-            Some(Cow::Borrowed(bytes)) => String::from_utf8_lossy(bytes),
-            Some(Cow::Owned(bytes)) => String::from_utf8_lossy(&bytes).into_owned().into(),
-            None => String::from_utf8_lossy(&self.0[..self.0.len().min(TEXT_BYTES_MAX)]),
+        match self.bytes() {
+            Cow::Borrowed(bytes) => String::from_utf8_lossy(bytes),
+            Cow::Owned(bytes) => String::from_utf8_lossy(&bytes).into_owned().into(),
+        }
+    }
+}
+
+/// The length of the valid value at the start of a text.
+fn length_of_first(text: &[u8]) -> usize {
+    let (mut at, mut depth) = (0, 0_usize);
+    while let Some(byte) = text.get(at) {
+        match byte {
+            b'"' => at = end_of_string(text, at + 1),
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' if depth == 0 => break,
+            _ => {}
+        }
+        at += 1;
+    }
+    at.min(text.len())
+}
+
+/// The place of the quote that closes a string.
+fn end_of_string(text: &[u8], mut at: usize) -> usize {
+    loop {
+        match text.get(at) {
+            Some(b'"') | None => return at,
+            Some(b'\\') => at += 2,
+            Some(_) => at += 1,
         }
     }
 }

@@ -12,9 +12,9 @@ use edge_site::{Header, MESSAGE_BYTES, Record};
 use host::failure::Failure;
 use routes::TOPIC_HEADER;
 
-use super::csv::{BOM, Columns};
-use super::json;
-use crate::cli::export::TimeUnit;
+use crate::TimeUnit;
+use crate::csv::{BOM, Columns};
+use crate::json;
 
 /// The largest message size that a topic can be configured to accept.
 pub const MESSAGE_BYTES_MAX: usize = *MESSAGE_BYTES.end() as usize;
@@ -179,9 +179,15 @@ impl Quotes {
 impl Parser {
     /// Follows the quotes in the bytes that were read for the cell with this number.
     fn follow_quotes(&mut self, bytes: &[u8], cell: usize) {
+        let mut quotes = self.quotes;
         for byte in bytes {
-            self.quotes = self.quotes.after(*byte, self.separator);
+            match quotes {
+                Quotes::Unquoted => break,
+                Quotes::Open if *byte != b'"' => {}
+                _ => quotes = quotes.after(*byte, self.separator),
+            }
         }
+        self.quotes = quotes;
         if self.quotes == Quotes::Broken {
             self.broken_cell.get_or_insert(cell);
         }
@@ -329,7 +335,9 @@ impl<R: BufRead> Lines<R> {
             if self.text.starts_with(BOM) {
                 self.text.drain(..BOM.len());
             }
-            if !matches!(str::from_utf8(&self.text).map(str::trim), Ok("" | "\u{1a}")) {
+            if self.text.iter().any(u8::is_ascii_graphic)
+                || !matches!(str::from_utf8(&self.text).map(str::trim), Ok("" | "\u{1a}"))
+            {
                 return Ok(true);
             }
         }
@@ -360,7 +368,7 @@ impl<R: BufRead> Lines<R> {
                 Some(b'\n') => 0,
                 Some(b'\r') => usize::from(buffer.first() == Some(&b'\n')),
                 _ => {
-                    let end = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
+                    let end = memchr::memchr2(b'\n', b'\r', buffer);
                     end.map_or(buffer.len(), |at| at + 1)
                 }
             };
@@ -386,7 +394,8 @@ impl<R: BufRead> Lines<R> {
         parser: &mut Parser,
         is_row: impl Fn(&[u8]) -> bool,
     ) -> Result<Vec<String>, Failure> {
-        let (first, mut cells, mut bytes) = (self.number, vec![Vec::new()], 0);
+        let (first, mut cells, mut bytes) = (self.number, Vec::with_capacity(16), 0);
+        cells.push(Vec::new());
         parser.broken_cell = None;
         let (mut begins_as_row, mut joined) = (false, None);
         while !self.split(parser, &mut cells)? && parser.broken_cell.is_none() {

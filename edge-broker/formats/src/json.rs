@@ -9,12 +9,12 @@ use admin::record::Blob;
 use edge_site::{Header, Record};
 use serde_json::error::Category;
 
-use super::rows::{
+use crate::TimeUnit;
+use crate::rows::{
     MESSAGE_BYTES_MAX, Mistake, Row, UNKNOWN_MAX, check_headers, parse_integer, utf8,
 };
-use super::span::Span;
-use super::time::TimeParser;
-use crate::cli::export::TimeUnit;
+use crate::span::Span;
+use crate::time::TimeParser;
 
 const EXPECTED_BYTES: &str = r#"it takes a string, null, or pairs of digits as in {"hex":"00ff"}"#;
 const EXPECTED_PAIRS: &str = r#"it takes a list of pairs, such as [["unit","bar"]]"#;
@@ -46,12 +46,13 @@ pub fn read(line: &[u8], unit: Option<TimeUnit>) -> Result<(Row, Vec<String>), M
         utf8(line)?;
         parse_export(&mut fields, times)?
     };
-    let unknown = fields.0.into_iter().take(UNKNOWN_MAX);
-    Ok((row, unknown.map(|(name, _)| name.into_owned()).collect()))
+    let unknown = fields.0.iter().take(UNKNOWN_MAX);
+    let name = |(name, _): &(Cow<'_, [u8]>, _)| String::from_utf8_lossy(name).into_owned();
+    Ok((row, unknown.map(name).collect()))
 }
 
 /// The fields of a line that have not been read yet.
-struct Fields<'t>(Vec<(Cow<'t, str>, Span<'t>)>);
+struct Fields<'t>(Vec<(Cow<'t, [u8]>, Span<'t>)>);
 
 impl<'t> Fields<'t> {
     fn of(line: &'t [u8]) -> Result<Fields<'t>, Mistake> {
@@ -59,8 +60,10 @@ impl<'t> Fields<'t> {
             return Err(no_object());
         }
         let object = Span::parse(line).map_err(|error| not_json(&error))?;
-        let pairs = object.pairs().take(FIELDS_MAX + 1);
-        let fields = Vec::from_iter(pairs.map(|(name, value)| (name.text(), value)));
+        let mut fields = Vec::with_capacity(8);
+        for (name, value) in object.pairs().take(FIELDS_MAX + 1) {
+            fields.push((name.bytes(), value));
+        }
         match fields.len() {
             _ if !object.is_object() => Err(no_object()),
             ..=FIELDS_MAX => Ok(Fields(fields)),
@@ -69,7 +72,7 @@ impl<'t> Fields<'t> {
     }
 
     fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|field| field.0 == name)
+        self.0.iter().any(|field| *field.0 == *name.as_bytes())
     }
 
     /// Returns `name`, unless the line has only its alias.
@@ -82,9 +85,15 @@ impl<'t> Fields<'t> {
 
     /// Removes a field and returns its value. If the name is repeated, the last value wins.
     fn take(&mut self, name: &str) -> Option<Span<'t>> {
-        let value = self.0.iter().rfind(|field| field.0 == name)?.1;
-        self.0.retain(|field| field.0 != name);
-        Some(value)
+        let mut value = None;
+        while let Some(at) = self
+            .0
+            .iter()
+            .rposition(|field| *field.0 == *name.as_bytes())
+        {
+            value = value.or(Some(self.0.remove(at).1));
+        }
+        value
     }
 
     fn or_null(&mut self, name: &str) -> Span<'t> {
@@ -96,19 +105,22 @@ impl<'t> Fields<'t> {
         self.take(name).ok_or_else(missing)
     }
 
-    /// Whether the field `{of}_encoding` is `hex`.
-    fn is_hex(&mut self, of: &str) -> Result<bool, Mistake> {
-        let name = format!("{of}_encoding");
-        let value = self.or_null(&name);
+    /// Whether a field that names an encoding says `hex`.
+    fn is_hex(&mut self, name: &str) -> Result<bool, Mistake> {
+        let Some(value) = self.take(name) else {
+            return Ok(false);
+        };
         match &*value.text() {
             "hex" => Ok(true),
             "text" | "null" => Ok(false),
-            _ => Err(wrong(&name, "it takes text or hex", value)),
+            _ => Err(wrong(name, "it takes text or hex", value)),
         }
     }
 
     fn ignore(&mut self, names: &[&str]) {
-        self.0.retain(|field| !names.contains(&&*field.0));
+        for name in names {
+            self.take(name);
+        }
     }
 
     /// Adds the topic and the partition to a record.
@@ -145,9 +157,18 @@ fn parse_export(fields: &mut Fields<'_>, times: TimeParser) -> Result<Row, Mista
     };
     let record = Record {
         timestamp_ms,
-        key: any_value("key", fields.or_null("key"), fields.is_hex("key")?)?.map(Into::into),
-        value: any_value(value, fields.required(value)?, fields.is_hex("value")?)?.map(Into::into),
-        headers: headers(fields.or_null("headers"), fields.is_hex("headers")?)?,
+        key: any_value("key", fields.or_null("key"), fields.is_hex("key_encoding")?)?
+            .map(Into::into),
+        value: any_value(
+            value,
+            fields.required(value)?,
+            fields.is_hex("value_encoding")?,
+        )?
+        .map(Into::into),
+        headers: headers(
+            fields.or_null("headers"),
+            fields.is_hex("headers_encoding")?,
+        )?,
     };
     fields.row(record)
 }
@@ -323,7 +344,8 @@ impl Headers {
 /// Parses the JSON list of headers in a CSV cell.
 pub fn headers_of_cell(cell: &str) -> Result<Vec<Header>, Mistake> {
     // The syntax check allocates a byte for each open bracket.
-    if cell.matches(['[', '{']).count() > 2 * MESSAGE_BYTES_MAX {
+    let count_max = 2 * MESSAGE_BYTES_MAX;
+    if cell.len() > count_max && cell.matches(['[', '{']).count() > count_max {
         return Err(Mistake::too_large("headers"));
     }
     let list =
@@ -396,8 +418,8 @@ fn decode_hex(field: &str, digits: Span<'_>, value: Span<'_>) -> Result<Vec<u8>,
 }
 
 fn hex_digits(value: Span<'_>) -> Option<Span<'_>> {
-    let (name, digits) = only_pair(value)?;
-    (value.is_object() && name.text() == "hex").then_some(digits)
+    let (name, digits) = value.is_object().then(|| only_pair(value))??;
+    (name.text() == "hex").then_some(digits)
 }
 
 fn wrong(field: &str, text: &str, value: Span<'_>) -> Mistake {

@@ -3,10 +3,10 @@
 
 use std::ops::Range;
 
+use clap::ValueEnum;
 use host::times::parse_date;
 
-use super::rows::{Mistake, parse_integer};
-use crate::cli::export::TimeUnit;
+use crate::rows::{Mistake, parse_integer};
 
 /// The Unix timestamps of the years 0 to 9999. CSV shows these as dates, and all others as
 /// milliseconds.
@@ -14,6 +14,16 @@ pub const DATED_MS: Range<i64> = -62_167_219_200_000..253_402_300_800_000;
 
 /// The Unix timestamps of the years 2000 to 2099, used to suggest a unit in error messages.
 const LIKELY_MS: Range<i64> = 946_684_800_000..4_102_444_800_000;
+
+/// Units of a time that is a number since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[allow(missing_docs)] // They would become lines of `--help`.
+pub enum TimeUnit {
+    S,
+    Ms,
+    Us,
+    Ns,
+}
 
 /// The context needed to parse the timestamp of one row.
 #[derive(Clone, Copy)]

@@ -14,10 +14,10 @@ use host::cells::{escape_formula, printable, quoted, unescape_formula};
 use host::units::show_time;
 use routes::TOPIC_HEADER;
 
-use super::json;
-use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, parse_integer};
-use super::time::{DATED_MS, TimeParser};
-use crate::cli::export::TimeUnit;
+use crate::TimeUnit;
+use crate::json;
+use crate::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, parse_integer};
+use crate::time::{DATED_MS, TimeParser};
 
 /// The header row. The value is not the last column, so that a file truncated in the middle of a
 /// value is detected.
@@ -123,8 +123,16 @@ impl Columns {
     /// Whether `cells` repeats the header row, as happens in concatenated files.
     pub fn is_repeated_by(&self, cells: &[String]) -> bool {
         let is_short = cells.iter().all(|cell| cell.len() < 100);
+        // Every heading has a name for the value, which spares most rows the comparison.
+        let names_value = |cell: &String| {
+            ["value", "payload"].iter().any(|it| {
+                cell.trim_matches(|it: char| !it.is_alphabetic())
+                    .eq_ignore_ascii_case(it)
+            })
+        };
         is_short
             && cells.len() == self.0.len()
+            && cells.iter().any(names_value)
             && Columns::of(cells).is_some_and(|it| it.0 == self.0)
     }
 
@@ -146,9 +154,8 @@ impl Columns {
             Some(unpadded.unwrap_or(&cells[at]))
         };
         let trimmed = |name: &str| cell(name).map(str::trim).filter(|text| !text.is_empty());
-        let bytes = |name: &str| {
-            let column = format!("{name}_encoding");
-            decoded(name, cell(name).unwrap_or_default(), trimmed(&column))
+        let bytes = |name: &str, encoding: &str| {
+            decoded(name, cell(name).unwrap_or_default(), trimmed(encoding))
         };
         let has_offset = trimmed("offset").is_some();
         let times = TimeParser { unit, has_offset };
@@ -157,8 +164,8 @@ impl Columns {
                 Some(ms) => times.of_number("timestamp_ms", ms)?,
                 None => times.of_date("time", trimmed("time").unwrap_or_default())?,
             },
-            key: bytes("key")?.map(Into::into),
-            value: bytes("value")?.map(Into::into),
+            key: bytes("key", "key_encoding")?.map(Into::into),
+            value: bytes("value", "value_encoding")?.map(Into::into),
             headers: trimmed("headers").map_or(Ok(Vec::new()), json::headers_of_cell)?,
         };
         if let Some(topic) = cell("mqtt_topic").filter(|topic| !topic.is_empty()) {
@@ -227,7 +234,12 @@ impl Columns {
 
 /// Decodes a key or value cell. Without an encoding, the cell is text and an empty key is null.
 fn decoded(name: &str, cell: &str, encoding: Option<&str>) -> Result<Option<Vec<u8>>, Mistake> {
-    match encoding.map(str::to_lowercase).as_deref() {
+    let known = |text: &str| {
+        ["text", "hex", "null"]
+            .into_iter()
+            .find(|it| it.eq_ignore_ascii_case(text))
+    };
+    match encoding.map(|text| known(text).unwrap_or(text)) {
         None if cell.is_empty() && name == "key" => Ok(None),
         None | Some("text") => Ok(Some(unescape_formula(cell).into())),
         Some("null") if cell.trim().is_empty() => Ok(None),
