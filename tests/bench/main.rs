@@ -64,10 +64,13 @@ pub struct Options {
     /// Another build of the gateway
     #[arg(long, value_name = "FILE", default_value = env!("CARGO_BIN_EXE_edge-broker"))]
     pub program: PathBuf,
-    /// A second build, for `brokers`, `light`, `one-client`, `acting`, `instructions`, `bill` and
-    /// `untraced`
+    /// A second build, for `brokers`, `light`, `large`, `button`, `one-client`, `acting`,
+    /// `instructions`, `kafka-rates`, `bill` and `untraced`
     #[arg(long, visible_alias = "beside", value_name = "FILE")]
     pub before: Option<PathBuf>,
+    /// A bare broker to compare with in `light`; its arguments are a port and a folder
+    #[arg(long, value_name = "FILE")]
+    pub floor: Option<PathBuf>,
     /// Added by `cargo bench`
     #[arg(long, hide = true)]
     pub bench: bool,

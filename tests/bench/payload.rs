@@ -9,6 +9,8 @@ pub enum Kind {
     Json,
     /// A binary time, and JSON with unrelated random numbers. It compresses far less.
     Sensor,
+    /// A list of tags with their values, as a PLC gateway sends it.
+    Tags,
     /// Noise.
     Random,
 }
@@ -21,6 +23,7 @@ impl fmt::Display for Kind {
         out.write_str(match self {
             Kind::Json => "JSON",
             Kind::Sensor => "sensor",
+            Kind::Tags => "tags",
             Kind::Random => "random",
         })
     }
@@ -72,6 +75,7 @@ impl Machine {
                 .collect(),
             Kind::Json => self.json(),
             Kind::Sensor => self.sensor(),
+            Kind::Tags => self.tags(),
         }
     }
 
@@ -93,6 +97,23 @@ impl Machine {
         }
         let bytes = sent_us.to_le_bytes().into_iter().chain(text.bytes());
         bytes.take(self.bytes - 1).chain(*b"}").collect()
+    }
+
+    fn tags(&mut self) -> Vec<u8> {
+        let (mut text, ts) = (String::from("["), BEGAN_MS + u64::from(self.seq) * STEP_MS);
+        for (number, name) in (0..).zip(NAMES.iter().cycle()) {
+            let (value, ms) = (1000.0 * self.rng.f64(), ts + self.rng.u64(..STEP_MS));
+            let id = format!("Line1.Machine{}.{name}", number / NAMES.len());
+            let tag = format!(r#"{{"id":"{id}","v":{value:.2},"q":true,"t":{ms}}},"#);
+            if text.len() + tag.len() > self.bytes {
+                break;
+            }
+            text += &tag;
+        }
+        text.pop();
+        let mut bytes = (text + "]").into_bytes();
+        bytes.resize(self.bytes, b' ');
+        bytes
     }
 
     fn json(&mut self) -> Vec<u8> {

@@ -1,5 +1,6 @@
 //! The servers under load: this gateway and its peers, each installed when it is missing.
 
+pub mod floor;
 pub mod gateway;
 pub mod kafka;
 pub mod kafka_tools;

@@ -3,6 +3,7 @@
 mod acting;
 mod bill;
 mod brokers;
+mod button;
 mod chart;
 mod connections;
 mod devices;
@@ -12,8 +13,10 @@ mod fleet;
 mod growth;
 mod history;
 mod idle;
+mod import;
 mod instructions;
 mod kafka_door;
+mod large;
 mod latency;
 mod light;
 mod lone;
@@ -22,6 +25,7 @@ mod pictures;
 mod presence;
 mod qos0;
 mod quotas;
+mod returning;
 mod sinks;
 mod site;
 mod site_killed;
@@ -57,13 +61,33 @@ pub struct Scenario {
 pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "brokers",
-        about: "publish, 10 to 10, 1 to 50 and CPU a message, in turns with rumqttd and Mosquitto",
+        about: "publish, 10 to 10, 1 to 50 and CPU a message, beside rumqttd, Mosquitto and NATS",
         run: brokers::run,
     },
     Scenario {
         name: "light",
-        about: "10, 100 and 1 000 clients that wait for each PUBACK, beside Mosquitto",
+        about: "10, 100 and 1 000 clients that wait for each PUBACK, beside Mosquitto and NATS",
         run: light::run,
+    },
+    Scenario {
+        name: "large",
+        about: "the CPU for JSON and pictures of 4 to 500 kB to subscribers, beside Mosquitto",
+        run: large::run,
+    },
+    Scenario {
+        name: "returning",
+        about: "the CPU for the connect of a persistent client, beside Mosquitto",
+        run: returning::run,
+    },
+    Scenario {
+        name: "button",
+        about: "the time of a press at QoS 0 to a bridge, a Kafka consumer and a reader of history",
+        run: button::run,
+    },
+    Scenario {
+        name: "import",
+        about: "the CPU for export and import messages, beside kcat",
+        run: import::run,
     },
     Scenario {
         name: "instructions",

@@ -24,6 +24,18 @@ pub fn cpu(server: &Process) -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
+/// The CPU time of all children of this process that it has waited for, in steps of 10 ms.
+pub fn cpu_of_children() -> std::io::Result<Duration> {
+    let text = fs::read_to_string("/proc/self/stat")?;
+    let fields = text.rsplit(')').next().unwrap().split_whitespace();
+    let ticks: u64 = fields
+        .skip(13)
+        .take(2)
+        .map(|it| it.parse::<u64>().unwrap())
+        .sum();
+    Ok(Duration::from_millis(10 * ticks))
+}
+
 /// Counts for a time how often one of its threads leaves a core, by itself or not.
 pub fn switches_within(server: &Process, time: Duration) -> u64 {
     let mut last_seen = switches(server);

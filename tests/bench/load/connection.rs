@@ -15,6 +15,7 @@ use crate::payload::Machine;
 /// Different payloads of all clients together, and of one client at least.
 const VARIETY: usize = 10_240;
 const VARIETY_MIN: usize = 16;
+const VARIETY_BYTES_MAX: usize = 64 << 20;
 
 /// A socket that never blocks, with the bytes that wait on both sides of it.
 pub(super) struct Connection {
@@ -107,7 +108,7 @@ impl Publisher {
             let id_at = packet.len() - payload.len() - 2;
             (packet, id_at)
         };
-        let variety = (VARIETY / load.clients).max(VARIETY_MIN);
+        let variety = (VARIETY.min(VARIETY_BYTES_MAX / load.bytes) / load.clients).max(VARIETY_MIN);
         Publisher {
             packets: (0..variety).map(packet).collect(),
             sent: 0,

@@ -11,7 +11,8 @@ use super::fresh;
 use crate::load::{self, Listeners, Load, Until};
 use crate::payload::Kind;
 use crate::peers::gateway::Setup;
-use crate::peers::{mosquitto, rumqttd};
+use crate::peers::{mosquitto, nats, rumqttd};
+use crate::syncs::Syncs;
 use crate::table::Table;
 use crate::{Options, threads};
 use test_support::process::Process;
@@ -79,10 +80,20 @@ pub fn run(options: &Options) -> io::Result<Table> {
         // By default it drops the messages for a subscriber that is 1,000 behind.
         let peer = mosquitto::start_with(options, "max_queued_messages 0\n")?;
         measure(&mut table, "Mosquitto", peer.address, &peer.server, case, 5)?;
+        drop(peer);
+        if case.listeners == Listeners::None {
+            let peer = nats::start(options, &Syncs::Plain)?;
+            let theirs = measure(&mut table, "NATS", peer.address, &peer.server, case, 30)?;
+            table.figure(format!("{name} / NATS"), ours / theirs, "x");
+        }
     }
     if !options.alone {
         table.note(format!("{}; {}", rumqttd::version(), mosquitto::version()));
         table.note("Mosquitto gets a fifth of the messages, and has no limit on its queues");
+        let nats = nats::version(options);
+        table.note(format!(
+            "{nats} syncs each message, and gets a thirtieth of them"
+        ));
     }
     Ok(table)
 }

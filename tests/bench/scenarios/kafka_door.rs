@@ -72,6 +72,13 @@ pub fn rates(options: &Options) -> io::Result<Table> {
         ..Setup::default()
     };
     let _gateway = fresh(options, "kafka-door", &setup)?;
+    let other_address = test_support::reserved_address();
+    let other_setup = Setup {
+        kafka: Some(other_address),
+        ..Setup::default()
+    };
+    let start_other = |other| fresh(&other, "kafka-door", &other_setup);
+    let other = options.of_earlier_build().map(start_other).transpose()?;
     let measure = |table: &mut Table, name, address| -> io::Result<[f64; 2]> {
         let run = Run::new(name, address, options, &Syncs::Plain)?;
         Ok([run.produce_one(table, &LOADS[1])?, run.consume(table)?])
@@ -87,10 +94,14 @@ pub fn rates(options: &Options) -> io::Result<Table> {
     Table::medians(options.runs, || {
         let mut table = Table::new("kafka-rates");
         let ours = measure(&mut table, "edge-broker", address)?;
-        if let Some(peer) = &peer {
-            let theirs = measure(&mut table, "Kafka", peer.address)?;
-            table.figure("producer / Kafka", ours[0] / theirs[0], "x");
-            table.figure("consumer / Kafka", ours[1] / theirs[1], "x");
+        let others = [
+            other.as_ref().map(|_| ("the other build", other_address)),
+            peer.as_ref().map(|peer| ("Kafka", peer.address)),
+        ];
+        for (name, address) in others.into_iter().flatten() {
+            let theirs = measure(&mut table, name, address)?;
+            table.figure(format!("producer / {name}"), ours[0] / theirs[0], "x");
+            table.figure(format!("consumer / {name}"), ours[1] / theirs[1], "x");
         }
         Ok(table)
     })

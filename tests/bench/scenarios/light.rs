@@ -10,7 +10,8 @@ use super::connections::raise_file_limit;
 use super::fresh;
 use crate::load::{self, Load, Outcome, Until};
 use crate::peers::gateway::Setup;
-use crate::peers::{self, mosquitto, rumqttd};
+use crate::peers::{self, floor, mosquitto, nats, rumqttd};
+use crate::syncs::Syncs;
 use crate::table::Table;
 use crate::{Options, disk, threads};
 
@@ -37,6 +38,16 @@ pub fn run(options: &Options) -> io::Result<Table> {
         let theirs = measure(&mut table, "Mosquitto", peer.address, &peer.server, options)?;
         compare(&mut table, "Mosquitto", &ours, &theirs);
         table.note(mosquitto::version());
+        drop(peer);
+        let peer = nats::start(options, &Syncs::Plain)?;
+        let theirs = measure(&mut table, "NATS", peer.address, &peer.server, options)?;
+        compare(&mut table, "NATS", &ours, &theirs);
+        table.note(format!("{} syncs each message", nats::version(options)));
+    }
+    if let Some(program) = &options.floor {
+        let peer = floor::start(options, program)?;
+        let theirs = measure(&mut table, "floor", peer.address, &peer.server, options)?;
+        compare(&mut table, "floor", &ours, &theirs);
     }
     if options.full && !options.alone {
         let peer = rumqttd::start(options)?;
@@ -76,7 +87,7 @@ fn measure(
     let one = |(what, clients, rate)| {
         let mut load = Load::waiting(address, clients, rate, options.seconds);
         if load.rate.is_none() {
-            load.until = Until::Count(100_000);
+            load.until = Until::Count(if name == "NATS" { 30_000 } else { 100_000 });
             load.warm_up = Duration::ZERO;
         }
         let outcome = load::run_beside(load, || threads::cpu(server))?;
