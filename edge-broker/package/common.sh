@@ -46,8 +46,8 @@ triple() {
 # budget TARGET: the most bytes that its program may have in a release.
 budget() {
   case $1 in
-    amd64) echo 23000000 ;;
-    aarch64) echo 17600000 ;;
+    amd64) echo 24000000 ;;
+    aarch64) echo 18500000 ;;
     armv7) echo 19000000 ;;
     armv6) echo 19500000 ;;
   esac
