@@ -73,6 +73,7 @@ const ARROWS: &[(&str, &str)] = &[
         "doctor",
         "admin alarm-codes backup door edge-site host membership",
     ),
+    ("formats", "admin door edge-site host kafka-wire routes"),
     ("load-generator", "door"),
     ("demo", "admin door host kafka-wire load-generator"),
     // The tests of the doors use it, so it depends on none of them.

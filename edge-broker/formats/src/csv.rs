@@ -14,10 +14,9 @@ use host::cells::{escape_formula, printable, quoted, unescape_formula};
 use host::units::show_time;
 use routes::TOPIC_HEADER;
 
-use crate::TimeUnit;
 use crate::json;
-use crate::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, parse_integer};
-use crate::time::{DATED_MS, TimeParser};
+use crate::row::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, parse_integer};
+use crate::time::{DATED_MS, TimeParser, TimeUnit};
 
 /// The header row. The value is not the last column, so that a file truncated in the middle of a
 /// value is detected.

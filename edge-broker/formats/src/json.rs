@@ -9,12 +9,11 @@ use admin::record::Blob;
 use edge_site::{Header, Record};
 use serde_json::error::Category;
 
-use crate::TimeUnit;
-use crate::rows::{
+use crate::row::{
     MESSAGE_BYTES_MAX, Mistake, Row, UNKNOWN_MAX, check_headers, parse_integer, utf8,
 };
 use crate::span::Span;
-use crate::time::TimeParser;
+use crate::time::{TimeParser, TimeUnit};
 
 const EXPECTED_BYTES: &str = r#"it takes a string, null, or pairs of digits as in {"hex":"00ff"}"#;
 const EXPECTED_PAIRS: &str = r#"it takes a list of pairs, such as [["unit","bar"]]"#;

@@ -9,6 +9,7 @@ pub mod csv;
 mod json;
 mod messages;
 mod parts;
+mod row;
 mod rows;
 mod span;
 #[cfg(test)]

@@ -13,7 +13,8 @@ use host::table::counted;
 use kafka_wire::record_bytes;
 use siphasher::sip::SipHasher13;
 
-use crate::rows::{MESSAGE_BYTES_MAX, Mistake, Row, Rows, check_headers};
+use crate::row::{MESSAGE_BYTES_MAX, Mistake, Row, check_headers};
+use crate::rows::Rows;
 use crate::{Parts, TimeUnit};
 
 /// The topic of all MQTT messages at a gateway without routes.
@@ -79,7 +80,7 @@ impl Messages {
         }
     }
 
-    /// Checks the next message, and adds it to the parts if there are any. Returns false at the end.
+    /// Checks the next message, and adds it to any parts. Returns false at the end.
     pub fn check_next(&mut self, parts: Option<&mut Parts>) -> Result<bool, Failure> {
         let Some(found) = self.next()? else {
             return Ok(false);

@@ -5,7 +5,8 @@ use admin::record::Blob;
 use edge_site::{Header, Record};
 
 use super::csv;
-use super::rows::{Row, Rows};
+use super::row::Row;
+use super::rows::Rows;
 
 fn read(file: &[u8]) -> Result<Vec<Row>, String> {
     // A tiny buffer puts every line end at a border.

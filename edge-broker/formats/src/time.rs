@@ -6,7 +6,7 @@ use std::ops::Range;
 use clap::ValueEnum;
 use host::times::parse_date;
 
-use crate::rows::{Mistake, parse_integer};
+use crate::row::{Mistake, parse_integer};
 
 /// The Unix timestamps of the years 0 to 9999. CSV shows these as dates, and all others as
 /// milliseconds.

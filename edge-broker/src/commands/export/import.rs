@@ -121,8 +121,7 @@ impl Import<'_> {
         Ok(Messages::new(input::open(&self.args.file)?, options))
     }
 
-    /// Validates the whole file, cuts it into parts, and collects its requirements for the gateway's
-    /// topics.
+    /// Validates the whole file, cuts it into parts, and collects what it needs of the topics.
     fn check(
         &self,
         mut messages: Messages,
