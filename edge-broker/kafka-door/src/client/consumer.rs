@@ -40,6 +40,7 @@ impl Consumer {
     pub fn await_early_commits(&mut self, site: &Site, partitions: &[TopicPartition]) {
         let mut partitions = partitions.to_vec();
         partitions.sort_unstable();
+        partitions.dedup();
         self.awaiting.take_if(|(known, _)| **known != *partitions);
         self.awaiting.get_or_insert_with(|| {
             let partitions = Arc::<[TopicPartition]>::from(partitions);

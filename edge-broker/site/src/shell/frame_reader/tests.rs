@@ -243,13 +243,13 @@ fn records_are_not_found_in_memory_once_their_removal_is_reported() {
         let tp = topic(&site, "orders", &[]).await;
         append(&site, tp, "", 100).await;
         let index = site.committed_index();
-        for _ in 0..65 {
+        for _ in 0..55 {
             append(&site, tp, "", 100_000).await;
         }
         let is_in_memory = || site.frames(Some(index)).try_next().is_some();
         assert!(is_in_memory());
         let mut removals = site.watch_removals();
-        site.trim(tp, 66).await.unwrap();
+        site.trim(tp, 56).await.unwrap();
         let is_removed = async || removals().contains_key(&tp.topic);
         until(&disk, "removed", is_removed).await;
         assert!(!is_in_memory());
