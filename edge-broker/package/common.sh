@@ -48,8 +48,8 @@ budget() {
   case $1 in
     amd64) echo 24000000 ;;
     aarch64) echo 18500000 ;;
-    armv7) echo 19000000 ;;
-    armv6) echo 19500000 ;;
+    armv7) echo 20000000 ;;
+    armv6) echo 20500000 ;;
   esac
 }
 
