@@ -14,9 +14,8 @@ use libmimalloc_sys::mi_malloc;
 use mimalloc::MiMalloc;
 use rustix::process::{Resource, getrlimit};
 
+use crate::SMALL_BYTES_MAX;
 use crate::spare::{Size, Spare};
-
-pub const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// The largest block that mimalloc serves in this process. `ulimit -d` also counts the pages that
 /// mimalloc has released, which would add 30 MB. Under such a limit, glibc serves all but the

@@ -9,6 +9,9 @@ mod spare;
 
 pub use by_size::{keep_spare_blocks, release_spare_blocks};
 
+/// Larger blocks come from the C library.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+
 #[global_allocator]
 static HEAP: by_size::BySize = by_size::BySize;
 
@@ -22,7 +25,7 @@ pub fn limit_retained_memory() {
     #[cfg(target_env = "gnu")]
     for (option, value) in [
         (libc::M_ARENA_MAX, 1),
-        (libc::M_MMAP_THRESHOLD, by_size::SMALL_BYTES_MAX as i32),
+        (libc::M_MMAP_THRESHOLD, SMALL_BYTES_MAX as i32),
     ] {
         // SAFETY: mallopt takes two integers and touches the allocator's own settings only; no
         // other thread runs yet. It may refuse: then memory is used as before.

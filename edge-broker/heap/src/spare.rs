@@ -8,7 +8,7 @@ use std::ptr::null_mut;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed};
 use std::sync::atomic::{AtomicPtr, AtomicUsize};
 
-use crate::by_size::SMALL_BYTES_MAX;
+use crate::SMALL_BYTES_MAX;
 
 /// There are four sizes in each doubling, from 80 KiB to 2 MiB.
 const STEPS: usize = 4;
