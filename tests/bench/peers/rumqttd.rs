@@ -1,6 +1,7 @@
 //! rumqttd: the fastest MQTT broker in Rust; acknowledges from memory.
 
 use std::io;
+use std::path::PathBuf;
 use std::process::Command;
 
 use test_support::{reserved_address, tools};
@@ -23,19 +24,33 @@ pub fn version() -> String {
 }
 
 /// The program, built from the crates registry when it is missing.
-fn install(options: &Options) -> std::path::PathBuf {
+fn install(options: &Options) -> PathBuf {
     let root = options.peers.join(format!("rumqttd-{VERSION}"));
     let program = root.join("bin/rumqttd");
     if program.exists() {
         return program;
     }
     eprintln!("   building rumqttd {VERSION} into {}", root.display());
-    let crate_name = format!("rumqttd@{VERSION}");
+    // Among the versions in its own lock file is one that no longer compiles.
+    let copy = tempfile::tempdir().unwrap();
+    let source = copy.path().join("rumqttd");
+    tools::copy_folder(&source_folder(), &source);
+    std::fs::remove_file(source.join("Cargo.lock")).unwrap();
     let mut install = Command::new("cargo");
-    // Not `--locked`: among the versions that it was released with is one that no longer compiles.
-    install.args(["install", "--no-default-features", &crate_name]);
+    install
+        .args(["install", "--no-default-features", "--path"])
+        .arg(source);
     tools::stdout_of(install.arg("--root").arg(&root));
     program
+}
+
+/// Where cargo has unpacked the crate, which the gateway depends on.
+fn source_folder() -> PathBuf {
+    let metadata = tools::output_of("cargo", &["metadata", "--locked", "--format-version=1"]);
+    let metadata: serde_json::Value = serde_json::from_str(&metadata).unwrap();
+    let mut packages = metadata["packages"].as_array().unwrap().iter();
+    let package = packages.find(|it| it["name"] == "rumqttd").unwrap();
+    PathBuf::from(package["manifest_path"].as_str().unwrap()).with_file_name("")
 }
 
 const CONFIG: &str = r#"
