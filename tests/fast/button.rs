@@ -9,6 +9,7 @@ use test_support::bridged::{OUT, Upstream, publisher};
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::raw_kafka::topics::{batches, fetching};
+use test_support::relay::Relay;
 use test_support::wait_until;
 
 const RELAXED: &str = "[storage]\ncommit_interval_ms_relaxed = 60000\n";
@@ -38,18 +39,24 @@ fn assert_waits(gateway: &Gateway, device: &mut Client, topic: &str) {
     );
 }
 
-#[test]
-fn a_press_crosses_a_connected_bridge_at_once_beside_sensors() {
+/// A gateway whose bridge is connected, its link, the broker there, and a subscriber to the button.
+fn bridged() -> (Gateway, Relay, Gateway, Client) {
     let upstream = Gateway::fresh();
-    let (_relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
+    let (relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
     let mut there = upstream.subscriber(&Hello::v3("lamp"), "north/plant/button", 0);
     let gateway = Setup::fresh()
         .config(RELAXED)
         .config(&(uplink + OUT))
         .start();
-    let mut device = publisher(gateway.mqtt());
-    device.publish_acked("plant/button", b"connected");
+    publisher(gateway.mqtt()).publish_acked("plant/button", b"connected");
     assert_eq!(there.receive().1, b"connected");
+    (gateway, relay, upstream, there)
+}
+
+#[test]
+fn a_press_crosses_a_connected_bridge_at_once_beside_sensors() {
+    let (gateway, _relay, _upstream, mut there) = bridged();
+    let mut device = publisher(gateway.mqtt());
     start_sensors(&mut device);
     for (press, retain) in [("1", false), ("2", false), ("3", true)] {
         device.publish("plant/button", press.as_bytes(), 0, retain);
@@ -59,16 +66,8 @@ fn a_press_crosses_a_connected_bridge_at_once_beside_sensors() {
 
 #[test]
 fn what_a_bridge_does_not_send_or_cannot_send_now_shares_a_commit() {
-    let upstream = Gateway::fresh();
-    let (relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
-    let mut there = upstream.subscriber(&Hello::v3("lamp"), "north/plant/button", 0);
-    let gateway = Setup::fresh()
-        .config(RELAXED)
-        .config(&(uplink + OUT))
-        .start();
+    let (gateway, relay, _upstream, _) = bridged();
     let mut device = publisher(gateway.mqtt());
-    device.publish_acked("plant/button", b"connected");
-    there.receive();
     assert_waits(&gateway, &mut device, "office/button");
     relay.take_down();
     wait_until("the link is down", SOON, || {
