@@ -294,8 +294,9 @@ struct Burst {
 }
 
 impl Burst {
-    /// Whether the connections should have their turn now. They must not wait long, and at QoS 0
-    /// no mailbox may overflow while its client keeps up.
+    /// Whether the connections should have their turn now. They must not wait long, and no
+    /// mailbox should overflow while its client keeps up. It would lose messages at QoS 0, and have
+    /// to decompress the others again.
     fn should_yield(&self) -> bool {
         self.count >= DELIVERED_AT_ONCE || (self.is_crowded && self.bytes >= PUSH_BYTES_MAX)
     }

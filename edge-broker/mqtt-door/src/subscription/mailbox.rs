@@ -163,7 +163,7 @@ const LARGE_BYTES_MAX: usize = 8 << 20;
 /// The extra space that shedding frees. Shedding scans the whole queue, so it frees enough for
 /// several messages.
 const SHED_EXTRA_BYTES: usize = QUEUE_BYTES_MAX / 4;
-/// A mailbox with more than this many bytes of QoS 0 messages is crowded.
+/// A mailbox with more than this many bytes at QoS 0, or at the other levels, is crowded.
 const CROWDED_BYTES: usize = QUEUE_BYTES_MAX / 2;
 /// The most bytes to put into a mailbox at once. They fit into any mailbox that is not crowded.
 pub(crate) const PUSH_BYTES_MAX: usize = QUEUE_BYTES_MAX / 4;
@@ -699,7 +699,7 @@ impl Contents {
     }
 
     fn is_crowded(&self) -> bool {
-        self.live_bytes() + self.logged_qos_0_bytes > CROWDED_BYTES
+        (self.live_bytes() + self.logged_qos_0_bytes).max(self.qos_1_bytes) > CROWDED_BYTES
     }
 
     #[inline]
