@@ -153,7 +153,13 @@ fn render_trial(trial: &Trial) -> String {
 
 fn outcome(counts: &Counts, review: &Review) -> String {
     if counts.read == 0 {
-        return "the topic has no message in this period; try a longer one with --since".into();
+        let kind = match review.publishes {
+            true => " that is not imported or from a rule",
+            false => "",
+        };
+        return format!(
+            "the topic has no message in this period{kind}; try a longer one with --since"
+        );
     }
     let amount = |count, bytes| format!("{} ({})", counted(count, "message"), show_bytes(bytes));
     let read = amount(counts.read, counts.read_bytes);
