@@ -180,10 +180,7 @@ impl Lines {
     pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         let mut searched = 0;
         loop {
-            let found = self.buffer[searched..]
-                .iter()
-                .position(|byte| *byte == b'\n');
-            if let Some(at) = found {
+            if let Some(at) = memchr::memchr(b'\n', &self.buffer[searched..]) {
                 let line = self.buffer.split_to(searched + at).freeze();
                 self.buffer.advance(1);
                 return Ok(Some(line));
@@ -209,7 +206,7 @@ impl Lines {
 
     /// Whether a complete line is already buffered.
     pub fn has_buffered_line(&self) -> bool {
-        self.buffer.contains(&b'\n')
+        memchr::memchr(b'\n', &self.buffer).is_some()
     }
 }
 

@@ -34,7 +34,7 @@ pub enum Syntax {
 /// Replaces every control character and every invisible character with an escape sequence.
 pub fn escape_as(text: &str, syntax: Syntax) -> Cow<'_, str> {
     let is_escaped = |letter| is_hidden(letter) && (letter != '\n' || syntax != Syntax::Page);
-    if !text.contains(is_escaped) {
+    if is_printable_ascii(text.as_bytes()) || !text.contains(is_escaped) {
         return Cow::Borrowed(text);
     }
     let mut escaped = String::with_capacity(text.len() + 16);
@@ -45,6 +45,11 @@ pub fn escape_as(text: &str, syntax: Syntax) -> Cow<'_, str> {
         }
     }
     Cow::Owned(escaped)
+}
+
+/// A quick check without branches, which is enough for most texts.
+pub fn is_printable_ascii(bytes: &[u8]) -> bool {
+    (bytes.iter()).fold(true, |all, byte| all & (b' '..=b'~').contains(byte))
 }
 
 /// Formats text as a quoted TOML string.

@@ -57,7 +57,7 @@ pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
 pub use broadcast::Broadcast;
 pub use certificate::{Expiry, NOTICE_MS_MAX, expiry};
 pub use certificate::{common_name, host_names, not_after};
-pub use escape::{Syntax, escape, escape_as, is_refused_in_mqtt, toml_string};
+pub use escape::{Syntax, escape, escape_as, is_printable_ascii, is_refused_in_mqtt, toml_string};
 pub use files::{Stamp, read_secret, replace_file, why_unreadable};
 pub use files::{is_exposed, is_image, read_text, text_reader};
 pub use layers::{Layers, Opened};

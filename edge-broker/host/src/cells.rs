@@ -10,9 +10,7 @@ pub fn printable(bytes: &[u8]) -> Option<&str> {
         [..0x20 | 0x7f, ..] | [0xc2, 0x80..=0x9f, ..] => true,
         _ => false,
     };
-    // This branch-free check for printable ASCII is enough for most payloads.
-    let is_plain = (bytes.iter()).fold(true, |all, byte| all & (b' '..=b'~').contains(byte));
-    let is_printable = is_plain || !(0..bytes.len()).any(is_control);
+    let is_printable = door::is_printable_ascii(bytes) || !(0..bytes.len()).any(is_control);
     str::from_utf8(bytes).ok().filter(|_| is_printable)
 }
 
@@ -44,9 +42,18 @@ fn is_formula(text: &str) -> bool {
 
 /// Quotes a cell if it needs that.
 pub fn quoted(cell: &str) -> Cow<'_, str> {
-    if cell.contains([',', ';', '"', '\t', '\r', '\n']) {
-        format!("\"{}\"", cell.replace('"', "\"\"")).into()
-    } else {
-        cell.into()
+    let is_special = |byte| matches!(byte, b',' | b';' | b'"' | b'\t' | b'\r' | b'\n');
+    if !cell.bytes().any(is_special) {
+        return cell.into();
     }
+    let mut quoted = String::with_capacity(2 * cell.len() + 2);
+    quoted.push('"');
+    for letter in cell.chars() {
+        if letter == '"' {
+            quoted.push('"');
+        }
+        quoted.push(letter);
+    }
+    quoted.push('"');
+    quoted.into()
 }
