@@ -68,7 +68,7 @@ pub struct Options {
     /// `instructions`, `kafka-rates`, `bill` and `untraced`
     #[arg(long, visible_alias = "beside", value_name = "FILE")]
     pub before: Option<PathBuf>,
-    /// A bare broker to compare with in `light`; its arguments are a port and a folder
+    /// A bare broker for `light` and `large`; its arguments are a port and a folder
     #[arg(long, value_name = "FILE")]
     pub floor: Option<PathBuf>,
     /// Added by `cargo bench`

@@ -94,6 +94,23 @@ fn a_session_falls_behind_at_the_message_that_found_no_room() {
     assert_eq!(all_bytes.bytes(), 0);
 }
 
+#[test]
+fn a_burst_at_qos_1_asks_once_for_its_owners_turn_before_it_overflows() {
+    let mailbox = mailbox(&roomy());
+    let push = |offset| {
+        let delivery = Delivery {
+            position: Some(at(7, offset)),
+            ..delivery(QoS::AtLeastOnce, "a", 80_000)
+        };
+        let source = Source::Log(at(7, offset));
+        mailbox
+            .push_all([(source, delivery)].into_iter())
+            .is_crowded
+    };
+    assert_eq!([0, 1, 2].map(push), [false, true, false]);
+    assert_eq!(mailbox.due(None).len(), 3);
+}
+
 /// Two queues, one for each quality, showed a light on that had been switched off.
 #[test]
 fn messages_of_both_qualities_leave_in_the_order_in_which_they_came() {
