@@ -80,9 +80,11 @@ pub fn debian(program: &str, package: &str) -> io::Result<PathBuf> {
         return Ok(path);
     }
     eprintln!("   installing {package} by apt-get");
+    // Another scenario may be installing something, too.
+    let wait = "-oDPkg::Lock::Timeout=600";
     tools::output_of(
         "apt-get",
-        &["install", "-y", "--no-install-recommends", package],
+        &["install", "-y", wait, "--no-install-recommends", package],
     );
     find().ok_or_else(|| io::Error::other(format!("{package} has no {program}")))
 }

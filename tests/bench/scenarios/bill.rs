@@ -75,6 +75,10 @@ struct Site {
 /// `bill`.
 pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("bill");
+    // The network of the switch reaches no registry.
+    let libs = peers::kafka::install(options)?;
+    peers::debian("mosquitto", "mosquitto")?;
+    peers::debian("nft", "nftables")?;
     let lan = Lan::new(2 * CASES.len() as u8);
     lan.enter_switch();
     prepare_switch(&lan);
@@ -82,7 +86,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let dir = folder.path();
     make_certificates(dir, &[]);
     make_certificates(&dir.join("other"), &[]);
-    let _servers = (start_kafka(options, dir)?, start_mosquitto(dir)?);
+    let _servers = (start_kafka(&libs, dir)?, start_mosquitto(dir));
     let (earlier, mut sites) = (options.of_earlier_build(), Vec::new());
     for (name, uplink, state) in CASES {
         let earlier = earlier
@@ -246,7 +250,7 @@ fn config(dir: &Path, place: u8, uplink: Uplink, state: State) -> String {
 }
 
 /// Starts a Kafka with TLS and SCRAM, at which the user `retired` has no rights.
-fn start_kafka(options: &Options, dir: &Path) -> io::Result<Kafka> {
+fn start_kafka(libs: &Path, dir: &Path) -> io::Result<Kafka> {
     let [key, chain] = ["key", "crt"].map(|it| dir.join(format!("tls/server.{it}")));
     let pem = std::fs::read_to_string(key)? + &std::fs::read_to_string(chain)?;
     let settings = format!(
@@ -258,18 +262,14 @@ fn start_kafka(options: &Options, dir: &Path) -> io::Result<Kafka> {
         secret_file(&dir.join("kafka.pem"), &pem).display()
     );
     let user = |name| format!("--add-scram=SCRAM-SHA-512=[name={name},password={PASSWORD}]");
-    let (libs, users) = (
-        peers::kafka::install(options)?,
-        ["edge", "retired"].map(user),
-    );
+    let users = ["edge", "retired"].map(user);
     let listener = format!("GUARDED://{}:9093,", Lan::address(SWITCH));
-    let mut kafka = Kafka::new(&dir.join("kafka"), &libs, &listener, &settings, &users);
+    let mut kafka = Kafka::new(&dir.join("kafka"), libs, &listener, &settings, &users);
     kafka.resume();
     Ok(kafka)
 }
 
-fn start_mosquitto(dir: &Path) -> io::Result<Mosquitto> {
-    peers::debian("mosquitto", "mosquitto")?;
+fn start_mosquitto(dir: &Path) -> Mosquitto {
     let (folder, address) = (dir.display(), Lan::address(SWITCH));
     let passwords = format!("{folder}/passwd");
     tools::output_of(
@@ -280,5 +280,5 @@ fn start_mosquitto(dir: &Path) -> io::Result<Mosquitto> {
         "password_file {passwords}\nlistener 8883 {address}\n\
          certfile {folder}/tls/server.crt\nkeyfile {folder}/tls/server.key\n"
     );
-    Ok(Mosquitto::without_accounts(dir, &lines))
+    Mosquitto::without_accounts(dir, &lines)
 }
