@@ -43,17 +43,9 @@ fn is_formula(text: &str) -> bool {
 /// Quotes a cell if it needs that.
 pub fn quoted(cell: &str) -> Cow<'_, str> {
     let is_special = |byte| matches!(byte, b',' | b';' | b'"' | b'\t' | b'\r' | b'\n');
-    if !cell.bytes().any(is_special) {
-        return cell.into();
+    if cell.bytes().any(is_special) {
+        format!("\"{}\"", cell.replace('"', "\"\"")).into()
+    } else {
+        cell.into()
     }
-    let mut quoted = String::with_capacity(2 * cell.len() + 2);
-    quoted.push('"');
-    for letter in cell.chars() {
-        if letter == '"' {
-            quoted.push('"');
-        }
-        quoted.push(letter);
-    }
-    quoted.push('"');
-    quoted.into()
 }
