@@ -147,6 +147,9 @@ struct Entry {
 struct Logged {
     offset: i64,
     since: Moment,
+    /// If the message was dispatched from the spool at QoS 1, how many frames after `since` it
+    /// entered the log. Otherwise 0.
+    frames_in_spool: u32,
     stored_ms: i64,
     /// A value of `u32::MAX` means that the message never expires.
     expiry_s: u32,
@@ -602,6 +605,7 @@ impl Entry {
         Logged {
             offset: found.offset,
             since: since.unwrap_or(Moment::after(frame)),
+            frames_in_spool: original.map_or(0, |one| one.frames_in_spool),
             stored_ms: found.stored_ms,
             expiry_s: found.expiry_s.unwrap_or(u32::MAX),
             payload_bytes: found.payload_bytes,

@@ -33,9 +33,14 @@ impl RetainedIndex {
 
     fn change_of(&self, topic: &[u8], entry: &Entry, (from, start): Skipped) -> Option<Source> {
         let logged = entry.logged.as_ref()?;
-        // A message of this gateway was visible before it was logged, so the client has had it.
-        let is_skipped =
-            logged.since.live == 0 && (from + 1..=start.frame).contains(&logged.since.frame);
+        // The client has had a message that was visible before it was logged. But if that came from
+        // the spool after the subscription, the log may have taken it over before it was sent.
+        let is_from_log = match logged.frames_in_spool {
+            0 => logged.since.live == 0,
+            _ => logged.since.live > start.live,
+        };
+        let frame = logged.since.frame + u64::from(logged.frames_in_spool);
+        let is_skipped = is_from_log && (from + 1..=start.frame).contains(&frame);
         let spooled = self.spooled.get(topic);
         let is_replaced = entry.ahead(self.append).is_some()
             || self.in_memory.contains_key(topic)

@@ -34,6 +34,16 @@ impl Spooled {
     }
 }
 
+impl Logged {
+    /// Records that this new record was dispatched from the spool at `since`. The log may have had
+    /// it by then, and a subscription that starts after its frame does not get it live.
+    fn note_spooled(&mut self, since: Moment) {
+        let frame = self.since.frame;
+        self.since = since.at_frame(since.frame.min(frame.saturating_sub(1)));
+        self.frames_in_spool = u32::try_from(frame - self.since.frame).unwrap_or(u32::MAX);
+    }
+}
+
 impl RetainedIndex {
     /// Makes the records of a spooled proposal visible. QoS 2 records are skipped, because the
     /// leader may discard them. `committed` is the last committed frame.
@@ -73,8 +83,10 @@ impl RetainedIndex {
                 continue;
             };
             let logged = self.entry(&found.topic).logged.as_mut();
-            if let Some(logged) = logged.filter(|logged| logged.offset == found.offset) {
-                logged.since = since;
+            match logged.filter(|logged| logged.offset == found.offset) {
+                Some(logged) if found.was_live => logged.since = since,
+                Some(logged) => logged.note_spooled(since),
+                None => {}
             }
             self.remove_spooled(&found.topic);
         }

@@ -340,3 +340,39 @@ fn the_messages_of_one_gateway_keep_their_order_over_a_restart() {
     apply_stamped(&mut index, 2, true, (5000, 1));
     assert_eq!(index.newest(b"valve").unwrap().0, 1);
 }
+
+/// An index whose only value was dispatched from the spool while the log was committed up to
+/// `committed`, and is in the frame 130.
+fn logged_from_the_spool(committed: u64) -> RetainedIndex {
+    let mut index = index(&[]);
+    let found = [Found {
+        topic: topic("status"),
+        is_message: true,
+        ..Found::default()
+    }];
+    index.apply_spooled(7, &found, committed);
+    index.apply(&found[0], 130);
+    index.log_spooled(7, &found);
+    index
+}
+
+#[test]
+fn a_value_from_the_spool_is_retained_for_whoever_starts_after_its_frame() {
+    for committed in [130, 131] {
+        let index = logged_from_the_spool(committed);
+        let is_retained = |frame| index.find(b"status", Moment::after(frame)).is_some();
+        assert_eq!([129, 130].map(is_retained), [false, true], "{committed}");
+    }
+}
+
+#[test]
+fn a_skipped_frame_brings_a_value_that_left_the_spool_after_the_subscription() {
+    for committed in [119, 129, 130, 131] {
+        let index = logged_from_the_spool(committed);
+        let is_sent = |start| index.find_change(b"status", (119, start)).is_some();
+        assert!(is_sent(Moment::after(130)), "{committed}");
+        // The first subscription gets it from the log, and the second has had it as retained.
+        assert!(!is_sent(Moment::after(129)), "{committed}");
+        assert!(!is_sent(index.now(130)), "{committed}");
+    }
+}
