@@ -2,7 +2,7 @@
 //!
 //! Each folder `tests/fixtures/device-*` at the top of the repository holds the flash of a released
 //! device and three of its conversations in protocol 1. A release records its own with
-//! `EDGE_RECORD=0.9 cargo test --workspace --test released`, and adds its version to [`VERSIONS`].
+//! `EDGE_RECORD=0.10 cargo test --workspace --test released`, and adds its version to [`VERSIONS`].
 
 #![allow(clippy::unwrap_used)]
 
@@ -14,7 +14,7 @@ use firmware_client::gateway::{Output, Rules, Session};
 use firmware_client::outbox::Flash;
 use firmware_client::{Client, Device, Level, Outbox, Ram};
 
-const VERSIONS: [&str; 7] = ["0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.8"];
+const VERSIONS: [&str; 8] = ["0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9"];
 
 const DEVICE: Device = Device {
     name: "press-7",

@@ -5,13 +5,14 @@
 //! needs no edit. A release adds its own facts to the list:
 //!
 //! ```text
-//! EDGE_RECORD=0.9 cargo test --workspace --test fast interface::
+//! EDGE_RECORD=0.10 cargo test --workspace --test fast interface::
 //! ```
 
 mod answers;
 mod commands;
 mod exits;
 mod header;
+mod history;
 mod keys;
 mod sinks;
 mod uplinks;
@@ -77,6 +78,7 @@ fn released_exit_codes_stay() {
 fn released_json_fields_routes_metrics_and_alarms_stay() {
     let today = &answers::observe() | &uplinks::observe();
     let today = &today | &sinks::observe();
+    let today = &today | &history::observe();
     assert_kept(&["json", "route", "metric", "alarm"], &today);
 }
 

@@ -4,7 +4,7 @@
 //! them with the program of the checkout, or with the one that `EDGE_BROKER_PROGRAM` names:
 //!
 //! ```text
-//! EDGE_RECORD=0.9 cargo test --workspace --test fast old_data::this_version
+//! EDGE_RECORD=0.10 cargo test --workspace --test fast old_data::this_version
 //! ```
 //!
 //! Each module below has a `write` that makes one kind of state, and a `check` that uses that state
@@ -33,7 +33,7 @@ fn a_gateway_of_version_0_2_is_opened_with_all_its_state() {
 #[test]
 fn the_wills_in_the_folder_of_each_version_are_sent() {
     test_support::needs_uptime!();
-    for version in ["0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.8"] {
+    for version in ["0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9"] {
         gateway::check_will(archive::unpack(&format!("gateway-{version}")).path());
     }
 }
@@ -203,6 +203,26 @@ fn uplinks_rules_and_commands_of_version_0_8_go_on() {
 #[test]
 fn the_timers_and_the_large_message_of_version_0_8_outlast_a_kill() {
     timers::check(archive::unpack("timers-0.8").path());
+}
+
+#[test]
+fn gateways_of_version_0_9_are_opened_with_all_their_state() {
+    gateway::check(archive::unpack("gateway-0.9").path());
+    journal::check(archive::unpack("journal-0.9").path());
+    plant::check(archive::unpack("plant-0.9").path());
+    pair::check(archive::unpack("pair-0.9").path());
+}
+
+#[test]
+fn uplinks_rules_and_commands_of_version_0_9_go_on() {
+    uplinks::check(archive::unpack("uplinks-0.9").path(), &["gw1"]);
+    uplinks::check_backup(archive::unpack("uplinks-0.9").path());
+    uplinks::check(archive::unpack("pair-uplinks-0.9").path(), &pair::NAMES);
+}
+
+#[test]
+fn the_timers_and_the_large_message_of_version_0_9_outlast_a_kill() {
+    timers::check(archive::unpack("timers-0.9").path());
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 
 use test_support::scratch_root;
 
-/// The commit of version 0.8.0.
-const COMMIT: &str = "ec5545fb";
+/// The commit of version 0.9.0.
+const COMMIT: &str = "536f1101";
 
 /// The program that `EDGE_BROKER_OTHER_PROGRAM` names, or else that of the last release.
 pub static RELEASED: LazyLock<PathBuf> = LazyLock::new(|| {

@@ -30,7 +30,7 @@ const CONFIG: &str = "[storage]\nwear_gb_per_day = 20\n[mqtt]\ntopic_levels_max 
     link_gb_per_month_max = 9\nguarantee = \"at-least-once\"";
 
 /// Commands in an order in which each succeeds. The words before the colon name the answer.
-const COMMANDS: [&str; 31] = [
+const COMMANDS: [&str; 32] = [
     "topic create: orders --partitions 2",
     "topic set: orders retention.ms=86400000",
     "topic describe: mqtt",
@@ -43,6 +43,7 @@ const COMMANDS: [&str; 31] = [
     "user list:",
     "group list:",
     "clients:",
+    "clients --gone:",
     "sessions:",
     "subscriptions:",
     "retained:",

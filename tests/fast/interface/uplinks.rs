@@ -12,7 +12,7 @@ use test_support::gateways::{AGREED, raises};
 use test_support::{scratch, wait_until};
 
 const RULE: &str = "[[rule]]\nname = 'changes'\nfrom = 'mqtt'\nto = 'changes'\n\
-                    deadband = { payload.temp = 0.5 }\n";
+                    deadband = { payload.temp = 0.5 }\nwhere = 'hour(timestamp) >= 0'\n";
 
 pub fn observe() -> Facts {
     let (mut facts, folder) = (Facts::new(), scratch());
