@@ -13,12 +13,16 @@
 mod accounts;
 pub mod archive;
 mod devices;
+mod entries;
 pub mod gateway;
 mod journal;
 mod kafka;
+mod late;
 mod mqtt;
 pub mod pair;
 mod plant;
+mod readings;
+mod thinned;
 mod timers;
 mod uplinks;
 
@@ -223,6 +227,45 @@ fn uplinks_rules_and_commands_of_version_0_9_go_on() {
 #[test]
 fn the_timers_and_the_large_message_of_version_0_9_outlast_a_kill() {
     timers::check(archive::unpack("timers-0.9").path());
+}
+
+#[test]
+fn the_late_frames_and_the_deliveries_of_version_0_9_give_each_session_what_it_is_owed() {
+    late::check(archive::unpack("late-0.9").path());
+}
+
+#[test]
+fn the_thinned_topic_of_version_0_9_keeps_the_commands_that_wait() {
+    thinned::check(archive::unpack("thinned-0.9").path());
+}
+
+#[test]
+fn the_imports_alarms_windows_and_births_of_version_0_9_go_on() {
+    readings::check(archive::unpack("readings-0.9").path());
+}
+
+#[test]
+fn this_version_can_record_late_frames() {
+    let folder = scratch();
+    late::write(folder.path());
+    archive::keep_if_asked("late", folder.path());
+    late::check(folder.path());
+}
+
+#[test]
+fn this_version_can_record_a_thinned_topic() {
+    let folder = scratch();
+    thinned::write(folder.path());
+    archive::keep_if_asked("thinned", folder.path());
+    thinned::check(folder.path());
+}
+
+#[test]
+fn this_version_can_record_readings() {
+    let folder = scratch();
+    readings::write(folder.path());
+    archive::keep_if_asked("readings", folder.path());
+    readings::check(folder.path());
 }
 
 #[test]

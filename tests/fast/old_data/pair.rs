@@ -17,7 +17,7 @@ pub const NAMES: [&str; 2] = ["gw1", "gw2"];
 const SHARED: usize = 20;
 
 /// The tests of one fixture take turns, because its gateways have fixed addresses.
-fn reserve_addresses(folder: &Path) -> std::fs::File {
+pub fn reserve_addresses(folder: &Path) -> std::fs::File {
     let network = notes(folder)["network"].as_str().unwrap().to_owned();
     let file = std::fs::File::create(test_support::scratch_root().join(network)).unwrap();
     file.lock().unwrap();
@@ -29,7 +29,8 @@ pub fn start(folder: &Path) -> [Gateway; 2] {
     [1, 2].map(|number| setup(folder, number).start())
 }
 
-fn setup(folder: &Path, number: usize) -> Setup {
+/// Gateway 1 or 2 of the pair in `folder`, whose notes name its network.
+pub fn setup(folder: &Path, number: usize) -> Setup {
     let network = notes(folder)["network"].as_str().unwrap().to_owned();
     let config = format!(
         "[site]\nname = \"plant-north\"\nlisten = \"{network}.{number}:4883\"\n\
@@ -140,7 +141,7 @@ pub fn check(folder: &Path) {
 
 /// Waits until a gateway delivers what it has missed, as a message from the other one shows. Before
 /// that, its spool may overtake the last messages from before a blackout.
-fn await_missed(gateway: &Gateway, other: &Gateway) {
+pub fn await_missed(gateway: &Gateway, other: &Gateway) {
     let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "marker", 1);
     let mut sender = other.connect(&Hello::v3("sender"));
     sender.publish_acked("marker", b"1");
