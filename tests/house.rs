@@ -15,71 +15,72 @@ use std::process::Command;
 const ARROWS: &[(&str, &str)] = &[
     ("firmware-client", ""),
     ("kafka-wire", ""),
-    ("fuzz", "door kafka-wire"),
+    ("fuzz", "base door kafka-wire"),
     ("heap", ""),
     ("settings", ""),
     ("alarm-codes", ""),
     ("durable", ""),
-    ("door", "durable settings"),
+    ("base", "durable settings"),
+    ("door", "base settings"),
     ("edge-log", "durable kafka-wire settings"),
     ("edge-site", "alarm-codes edge-log kafka-wire settings"),
     // Of the site it knows the line of a referee, and nothing else.
-    ("peers", "door durable edge-site"),
-    ("routes", "door edge-site settings"),
-    ("uplink", "alarm-codes door edge-site kafka-wire settings"),
+    ("peers", "base door durable edge-site"),
+    ("routes", "base door edge-site settings"),
+    ("uplink", "alarm-codes base edge-site kafka-wire settings"),
     (
         "mqtt-door",
-        "door edge-site history kafka-wire routes settings uplink",
+        "base door edge-site history kafka-wire routes settings uplink",
     ),
     (
         "bridge",
-        "alarm-codes door edge-site kafka-wire mqtt-door routes settings uplink",
+        "alarm-codes base door edge-site kafka-wire mqtt-door routes settings uplink",
     ),
     (
         "cloud-sync",
-        "alarm-codes door edge-site kafka-wire settings uplink",
+        "alarm-codes base door edge-site kafka-wire settings uplink",
     ),
     (
         "rules",
-        "door edge-site history kafka-wire routes settings uplink",
+        "base door edge-site history kafka-wire routes settings uplink",
     ),
     (
         "sinks",
-        "alarm-codes door durable edge-site host kafka-wire routes settings uplink",
+        "alarm-codes base durable edge-site host kafka-wire routes settings uplink",
     ),
-    ("host", "door edge-site settings"),
-    ("history", "door edge-log edge-site host routes uplink"),
-    ("users", "door edge-site"),
+    ("host", "base door edge-site settings"),
+    ("history", "base door edge-log edge-site host routes uplink"),
+    ("users", "base door edge-site"),
     (
         "membership",
-        "cloud-sync door edge-log edge-site host kafka-wire peers settings",
+        "base cloud-sync door edge-log edge-site host kafka-wire peers settings",
     ),
     // It knows the routes, but not the MQTT door.
     (
         "kafka-door",
-        "door edge-site host kafka-wire routes settings sinks",
+        "base door edge-site host kafka-wire routes settings sinks",
     ),
     (
         "device-door",
-        "door edge-site firmware-client host mqtt-door routes settings users",
+        "base door edge-site firmware-client host mqtt-door routes settings users",
     ),
-    ("backup", "door durable edge-log edge-site host membership"),
+    ("backup", "base durable edge-log edge-site host membership"),
     (
         "admin",
-        "alarm-codes backup bridge cloud-sync device-door door edge-site history host \
+        "alarm-codes backup base bridge cloud-sync device-door door edge-site history host \
          kafka-door kafka-wire membership mqtt-door routes rules settings sinks uplink users",
     ),
     (
         "doctor",
-        "admin alarm-codes backup door edge-site host membership",
+        "admin alarm-codes backup base edge-site host membership settings",
     ),
-    ("formats", "admin door edge-site host kafka-wire routes"),
-    ("load-generator", "door"),
-    ("demo", "admin door host kafka-wire load-generator"),
+    ("formats", "admin base edge-site host kafka-wire routes"),
+    ("load-generator", "base"),
+    ("demo", "admin base host kafka-wire load-generator settings"),
     // The tests of the doors use it, so it depends on none of them.
     (
         "test-support",
-        "door edge-log edge-site firmware-client kafka-wire load-generator",
+        "base edge-log edge-site firmware-client kafka-wire load-generator",
     ),
 ];
 
@@ -115,7 +116,7 @@ const CORES: &[&str] = &[
     "edge-broker/doctor/src/alarms",
     "edge-broker/membership/src/accounts/merge",
     "edge-broker/door/src/access",
-    "edge-broker/door/src/certificate",
+    "edge-broker/base/src/certificate",
     "edge-broker/door/src/websocket/frames",
     "edge-broker/door/src/websocket/upgrade",
     "edge-broker/door/src/accounts/tables",

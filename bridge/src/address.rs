@@ -47,8 +47,8 @@ impl Address {
             ));
         }
         let parsed = match rest.contains(':') && !rest.ends_with(']') {
-            true => door::parse_address(rest),
-            false => door::parse_address(&format!("{rest}:{default_port}")),
+            true => base::parse_address(rest),
+            false => base::parse_address(&format!("{rest}:{default_port}")),
         };
         let valid = parsed
             .ok()

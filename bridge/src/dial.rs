@@ -5,7 +5,7 @@ mod websocket;
 use std::io;
 use std::sync::Arc;
 
-use door::wall_ms;
+use base::wall_ms;
 use uplink::{ConnectError, Dialed, Dialer, Meter, Stage, TlsOptions};
 
 use crate::address::Address;

@@ -16,8 +16,8 @@ use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::{background, lock, within};
 use bytes::Bytes;
-use door::{background, lock, within};
 use edge_site::{Awaiting, CursorWatch, Held, PartitionPlan, Priority, TopicPartition};
 use mqtt_door::Moment;
 use smol::future::FutureExt;

@@ -6,8 +6,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::within;
 use bytes::BytesMut;
-use door::within;
 use mqtt_door::codec::client::{PINGREQ, ServerPacket, explain};
 use uplink::{ConnectError, Stage};
 

@@ -45,7 +45,7 @@ impl Kind for UpstreamConfig {
     fn check_files(&self, label: &Label) -> Vec<FileProblem> {
         let mut problems = self.files().check(label);
         let (key, path) = ("sas_key_file", &self.sas_key_file);
-        if door::read_secret(path).is_ok_and(|text| iot_hub::parse_key(&text).is_none()) {
+        if base::read_secret(path).is_ok_and(|text| iot_hub::parse_key(&text).is_none()) {
             let message = format!("{} {}: {path}", label.key(key), iot_hub::NO_KEY);
             problems.push(FileProblem::of_secret(key, message));
         }

@@ -4,8 +4,8 @@
 use std::io;
 use std::time::Duration;
 
+use base::within;
 use bytes::BytesMut;
-use door::within;
 use mqtt_door::codec::client::{
     DISCONNECT, Decoder, ServerConnAck, ServerPacket, encode_connect, encode_subscribe,
 };

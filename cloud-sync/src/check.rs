@@ -8,7 +8,7 @@ mod topic;
 
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::TopicConfig;
 use kafka_wire::protocol::ErrorCode;
 use uplink::{

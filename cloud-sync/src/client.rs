@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use door::background::BoxFuture;
+use base::background::BoxFuture;
 use kafka_wire::protocol::{ApiKey, ErrorCode};
 use uplink::ConnectError;
 

@@ -17,7 +17,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::{Broadcast, background, date::machine_ms, date::steady_ms, lock, within};
+use base::{Broadcast, background, date::machine_ms, date::steady_ms, lock, within};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_TOPIC, Change, CleanupPolicy, ClockTrust, Cursor, CursorMove,
     Refused, Site, Topic,

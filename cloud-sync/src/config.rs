@@ -257,7 +257,7 @@ impl CentralConfig {
 
 /// Splits `host:port` or `[v6]:port`. Both the host and the port are required.
 pub(crate) fn split_host_port(address: &str) -> Result<(String, u16), WrongKey> {
-    let parsed = door::parse_address(address).ok();
+    let parsed = base::parse_address(address).ok();
     let valid = parsed.filter(|(host, port)| !host.is_empty() && *port > 0);
     valid.ok_or_else(|| {
         let text = format!("host:port is needed, as in kafka-1.example.com:9092: {address}");

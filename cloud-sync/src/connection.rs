@@ -15,8 +15,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use door::background::BoxFuture;
-use door::pki::words::tls_error;
+use base::background::BoxFuture;
+use base::pki::words::tls_error;
 use kafka_wire::{
     Bytes, BytesMut,
     protocol::{

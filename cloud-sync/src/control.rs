@@ -10,7 +10,7 @@ pub(crate) mod turns;
 
 use std::time::Duration;
 
-use door::background::BoxFuture;
+use base::background::BoxFuture;
 use kafka_wire::protocol::{
     InitProducerIdRequest, KafkaString, MetadataRequest, MetadataRequestTopic, MetadataResponse,
     MetadataResponsePartition,

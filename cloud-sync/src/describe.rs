@@ -223,8 +223,8 @@ impl Grants {
         };
         format!(
             "kafka-acls.sh --bootstrap-server {} --add --allow-principal {} {right}",
-            door::shell_word(&self.address),
-            door::shell_word(format!("User:{user}"))
+            settings::shell_word(&self.address),
+            settings::shell_word(format!("User:{user}"))
         )
     }
 
@@ -233,7 +233,7 @@ impl Grants {
     /// cover all topics.
     fn edge_broker_command(&self) -> String {
         let account = match &self.user {
-            Some(user) => format!("user set {}", door::shell_word(user)),
+            Some(user) => format!("user set {}", settings::shell_word(user)),
             None if self.has_certificate => "user set NAME_IN_THE_CERTIFICATE".into(),
             None => "group set anonymous".into(),
         };

@@ -23,7 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use door::{background, wall_ms, within};
+use base::{background, wall_ms, within};
 use edge_site::{
     ClockTrust, Cursor, CursorChanges, Held, Priority, Site, TopicPartition, TopicTable,
 };

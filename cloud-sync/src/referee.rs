@@ -20,7 +20,7 @@ mod value;
 
 use std::{sync::Arc, time::Duration};
 
-use door::within;
+use base::within;
 use edge_site::{
     CleanupPolicy, Compression, Record, RecordBatch,
     referee::{Line, RefereeRequest},
@@ -131,8 +131,8 @@ impl CentralReferee {
     /// Like [`Self::read`], but asks central less and less often while it refuses the login or a
     /// right, and repeats the last error meanwhile. `is_retry` ends such a wait.
     pub async fn read_unless_denied(&self, is_retry: bool) -> Result<Line, RefereeError> {
-        let now = || door::date::steady_ms().unsigned_abs();
-        let denied = || door::lock(&self.denied);
+        let now = || base::date::steady_ms().unsigned_abs();
+        let denied = || base::lock(&self.denied);
         if is_retry {
             denied().retry();
         }
@@ -153,7 +153,7 @@ impl CentralReferee {
         let line = self
             .within_deadline(Box::pin(self.try_ask(request)))
             .await?;
-        door::lock(&self.denied).handle_success();
+        base::lock(&self.denied).handle_success();
         Ok(line)
     }
 

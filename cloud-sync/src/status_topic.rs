@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::{CleanupPolicy, Compression, Record, RecordView, Unpacked};
 use kafka_wire::BatchBuilder;
 use smol::channel::Sender;
@@ -128,7 +128,7 @@ impl StatusTopic {
                 None => self.topic.connect().await?,
             };
             let destination = (&*partition.topic, partition.index);
-            let sent_ms = door::date::steady_ms();
+            let sent_ms = base::date::steady_ms();
             match producer::append(&mut leader, None, destination, batch.clone()).await {
                 Ok(appended_ms) => {
                     if let Some(appended_ms) = appended_ms {

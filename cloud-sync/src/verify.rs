@@ -33,7 +33,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use door::{background::BoxFuture, wall_ms};
+use base::{background::BoxFuture, wall_ms};
 use edge_site::{Cursor, Site, Topic, TopicPartition};
 use uplink::{Label, Meter};
 

@@ -103,7 +103,7 @@ fn rejection_line(source: &Source, rejection: &Rejection) -> Line {
     let nearest = nearest.map_or(String::new(), |key| format!("did you mean {key}? "));
     let file = source
         .path()
-        .map(|file| door::shell_word(absolute(file).display()));
+        .map(|file| settings::shell_word(absolute(file).display()));
     let command = format!("edge-broker check-config {}", file.unwrap_or_default());
     let fix = match failure.fixes.is_empty() {
         true => format!(
@@ -125,7 +125,7 @@ fn comparison_line(source: &Source, config: &Config, running: &Config) -> Line {
         "{source} differs from the running settings, in {}",
         keys.join(", ")
     );
-    let data = door::shell_word(absolute(&running.storage.dir).display());
+    let data = settings::shell_word(absolute(&running.storage.dir).display());
     match changes.iter().any(|change| change.needs_restart) {
         true => Line::warn(CHECK, detail, "restart the gateway"),
         false => Line::warn(

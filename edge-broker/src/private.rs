@@ -58,7 +58,7 @@ pub fn restrict_data_folder(config: &Config) {
         log::warn!(
             "other users of this machine may be able to read messages and keys in the data \
              folder: {error}; run chmod -R go-rwx {}",
-            door::shell_word(data.display())
+            settings::shell_word(data.display())
         );
     }
 }

@@ -64,7 +64,7 @@ pub fn run(args: &ServeArgs) -> Result<ExitCode, Failure> {
     logger::start(&config.log);
     logger::log_panics();
     let dates = edge_site::DateSource {
-        correct: door::date::correct,
+        correct: base::date::correct,
         is_confirmed: machine::clock_confirmed,
     };
     dates.install();
@@ -104,13 +104,13 @@ async fn serve(
         banner::print_json(&doors);
     }
     banner::warn_about_file_limit(file_limit, config.mqtt.connections_max as u64);
-    door::within(FIRST_WRITE_MAX, app.first_write()).await;
+    base::within(FIRST_WRITE_MAX, app.first_write()).await;
     banner::print(&format!("ready in {}", show_duration(begun.elapsed())));
     systemd::notify("READY=1");
     let watchdog = app
         .site
         .spawn("watchdog", systemd::feed_watchdog(app.site.clone()));
-    let _spares = door::spawn(keep_spare_blocks(app.site.memory().bytes_max()));
+    let _spares = base::spawn(keep_spare_blocks(app.site.memory().bytes_max()));
     let events = handle_events(signals, reloader, &app);
     let end = Box::pin(or(events, or(joined(&app), failed(&app)))).await;
     let restarts = matches!(end, Ok(End::Restart));
@@ -170,7 +170,7 @@ async fn handle_events(
 async fn keep_spare_blocks(budget_bytes: usize) {
     heap::keep_spare_blocks(SPARE_BYTES_MAX.min(budget_bytes / 16));
     loop {
-        door::tick::next().await;
+        base::tick::next().await;
         heap::release_spare_blocks();
     }
 }

@@ -44,7 +44,7 @@ fn import(gateway: &Gateway, rows: &[(i64, &str, &str)]) {
 #[test]
 fn a_subscriber_gets_the_stored_messages_and_then_new_ones_under_the_prefix() {
     let gateway = Gateway::fresh();
-    let hour_ago = door::wall_ms() - 3_600_000;
+    let hour_ago = base::wall_ms() - 3_600_000;
     import(
         &gateway,
         &[

@@ -109,7 +109,7 @@ pub fn certify(dir: &Path) -> impl Fn(SocketAddr) -> TlsClient + use<> {
     make_certificates(dir, &[]);
     let mut roots = RootCertStore::empty();
     roots.add(certificate(&dir.join("tls"), "ca")).unwrap();
-    let provider = door::ciphers::provider();
+    let provider = base::ciphers::provider();
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let mut config = config

@@ -39,7 +39,7 @@ fn a_publish_takes_few_allocations_in_the_door() {
         let mut sockets = std::mem::take(&mut clients);
         let message = message.clone();
         let before;
-        (clients, before) = smol::block_on(door::spawn(async move {
+        (clients, before) = smol::block_on(base::spawn(async move {
             sockets
                 .iter_mut()
                 .for_each(|it| it.write_all(&message).unwrap());
@@ -48,7 +48,7 @@ fn a_publish_takes_few_allocations_in_the_door() {
         clients
             .iter_mut()
             .for_each(|it| assert_eq!(packet(it).0, 0x40));
-        smol::block_on(door::spawn(async { allocations_of_this_thread() })) - before
+        smol::block_on(base::spawn(async { allocations_of_this_thread() })) - before
     };
     let each = (0..ROUNDS).map(|_| round()).min().unwrap() as f64 / CLIENTS as f64;
     smol::block_on(broker.stop());

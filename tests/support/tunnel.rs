@@ -178,7 +178,7 @@ async fn read_frames(from: &mut (impl AsyncRead + Unpin), to: &mut (impl AsyncWr
 pub fn connector(folder: &Path, client: Option<&str>) -> TlsConnector {
     let mut roots = RootCertStore::empty();
     roots.add(certificate(folder, "ca")).expect("an authority");
-    let provider = door::ciphers::provider();
+    let provider = base::ciphers::provider();
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions of TLS")

@@ -12,7 +12,7 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use door::lock;
+use base::lock;
 use edge_site::headers::QOS;
 use edge_site::{ClockTrust, RecordBatch, Site, TopicPartition};
 use routes::{Kind, View};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use alarm_codes::AlarmCode;
-use door::{lock, wall_ms};
+use base::{lock, wall_ms};
 use edge_site::{
     Awaiting, ClockTrust, Cursor, CursorKind, PartitionPlan, RationedBy, TopicPartition,
 };

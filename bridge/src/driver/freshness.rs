@@ -1,6 +1,6 @@
 //! Compares outgoing retained messages with those that the gateway retains now.
 
-use door::lock;
+use base::lock;
 
 use super::Bridge;
 use crate::session::{Freshness, Outgoing, Value, hash};

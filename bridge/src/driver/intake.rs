@@ -4,8 +4,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use base::{lock, wall_ms};
+use door::filter_matches;
 use door::rights::is_history_name;
-use door::{filter_matches, lock, wall_ms};
 use edge_site::{LossCause, TopicError};
 use mqtt_door::cause_of;
 use mqtt_door::codec::packet::{Publish, QoS};

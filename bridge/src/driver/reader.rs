@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use base::background;
 use bytes::Bytes;
-use door::background;
 use edge_site::{
     Committed, LogPosition, OnDamage, ReadError, RecordBatch, TopicPartition, Unpacked,
 };
@@ -169,7 +169,7 @@ fn matching_message(bridge: &Bridge, view: View<'_>) -> Option<Message> {
 
 pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
     if view.record.timestamp_ms < PLAUSIBLE_MS_MIN && view.origin() == Origin::Kafka {
-        view.record.timestamp_ms = door::wall_ms();
+        view.record.timestamp_ms = base::wall_ms();
     }
     view.is_for_bridges().then(|| MqttRecord::of(view))?
 }

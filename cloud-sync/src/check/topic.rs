@@ -366,7 +366,7 @@ impl<'a> TopicCheck<'a> {
 
     /// The command that creates the topic at central, or alters its partitions.
     fn topic_command(&self, action: &str, partitions: u32) -> String {
-        let (name, address) = (self.name, door::shell_word(&self.grants.address));
+        let (name, address) = (self.name, settings::shell_word(&self.grants.address));
         match self.grants.is_edge_broker && action == "create" {
             true => format!("edge-broker topic create {name} --partitions {partitions}"),
             false => format!(
@@ -378,7 +378,7 @@ impl<'a> TopicCheck<'a> {
 
     /// The command that changes a setting of the topic at central.
     fn setting_command(&self, key: &str, value: impl std::fmt::Display) -> String {
-        let (name, address) = (self.name, door::shell_word(&self.grants.address));
+        let (name, address) = (self.name, settings::shell_word(&self.grants.address));
         match self.grants.is_edge_broker {
             true => format!("edge-broker topic set {name} {key}={value}"),
             false => format!(

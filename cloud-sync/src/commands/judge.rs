@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use door::{date::AGREED_MS, filter_matches};
+use base::date::AGREED_MS;
+use door::filter_matches;
 use edge_site::headers::{CORRELATION_DATA, EXPIRY_S, TOPIC};
 use edge_site::{Header, Record, RecordView, Topic, TopicPartition, Unpacked, record_bytes};
 use kafka_wire::Bytes;

@@ -1,6 +1,6 @@
 //! The login settings of `[central.sasl]` and their validation.
 
-use door::is_loopback;
+use base::is_loopback;
 use uplink::WrongKey;
 use uplink::token::{ClientCredentials, TokenSource, msk};
 

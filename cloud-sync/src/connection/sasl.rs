@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use door::background;
+use base::background;
 use door::scram::Hash;
 use kafka_wire::{
     Bytes,

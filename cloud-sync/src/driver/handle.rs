@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use door::background::BoxFuture;
+use base::background::BoxFuture;
 use edge_site::{Cursor, CursorKind, Site, TopicConfig};
 use smol::channel::{Sender, bounded};
 use uplink::{Client, Ms, Shell, UplinkStatus, clock::ServerClock, resend::Resender};
@@ -68,7 +68,7 @@ impl CloudSync {
     }
 
     pub(super) fn core(&self) -> MutexGuard<'_, Forwarder> {
-        door::lock(&self.core)
+        base::lock(&self.core)
     }
 
     pub(super) fn wake(&self) {
@@ -92,7 +92,7 @@ impl Client for CloudSync {
     fn status(&self) -> UplinkStatus {
         // The time is read after locking the core, so that none of its timestamps is later.
         let mut status = self.core().status(self.now());
-        let counted = door::lock(&self.perhaps_twice);
+        let counted = base::lock(&self.perhaps_twice);
         status.perhaps_twice = counted.records;
         (status.alarms).extend(counted.alarm(&self.shell.label, self.now()));
         self.shell.complete(status)

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use door::background;
+use base::background;
 use edge_site::{Record, RecordBatch, Topic, TopicPartition};
 use kafka_wire::{
     BatchBuilder,
@@ -172,7 +172,7 @@ impl KafkaResender {
         }
         let now = (
             Instant::now(),
-            self.shared.shell.meter.status(door::wall_ms()).sent_bytes,
+            self.shared.shell.meter.status(base::wall_ms()).sent_bytes,
         );
         if let Some((then, sent_then)) = self.last_sent {
             let ms = now.1.saturating_sub(sent_then) * 1000 / rate;

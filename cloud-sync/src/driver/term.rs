@@ -84,7 +84,7 @@ impl Driver {
                 offsets,
             };
             let partition_name = format!("{}[{}]", topic.name, tp.partition);
-            door::lock(&shared.perhaps_twice).add(
+            base::lock(&shared.perhaps_twice).add(
                 &shared.shell.label,
                 partition_name,
                 records,

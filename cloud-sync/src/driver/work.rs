@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::{LossCause, OnDamage, ReadError, RecordBatch, Site, TopicPartition};
 use smol::channel::bounded;
 use uplink::dead_letter;
@@ -61,7 +61,7 @@ impl Driver {
         match note {
             Note::Partition(topic, partition, PartitionNote::PerhapsTwice(records)) => {
                 let partition_name = format!("{topic}[{partition}]");
-                door::lock(&self.shared.perhaps_twice).add(label, partition_name, records, now);
+                base::lock(&self.shared.perhaps_twice).add(label, partition_name, records, now);
             }
             note => log_note(label, &note),
         }

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use door::background;
+use base::background;
 use edge_site::{
     Correction, Header, Record, RecordBatch, RecordView, TopicPartition, Unpacked, corrected_ms,
 };

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use door::background;
+use base::background;
 use edge_site::{
     CENTRAL, LETTERS, OnDamage, Piece, ReadError, RecordBatch, RecordView, Site, TopicPartition,
     Unpacked,

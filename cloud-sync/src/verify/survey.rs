@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::{ReadError, Topic, TopicPartition, state::INCARNATION_JUMP};
 
 use super::{

@@ -9,9 +9,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alarm_codes::AlarmCode;
+use base::background::BoxFuture;
+use base::{Live, background, lock};
 use device_door::Devices;
-use door::background::BoxFuture;
-use door::{Live, background, lock};
 use edge_site::{Site, SiteStatus};
 use host::machine;
 use kafka_door::Kafka;
@@ -181,7 +181,7 @@ impl App {
             if cannot_store || members::takes_messages(&status) {
                 return;
             }
-            door::within(FIRST_WRITE_POLL, commits.changed()).await;
+            base::within(FIRST_WRITE_POLL, commits.changed()).await;
         }
     }
 
@@ -262,7 +262,7 @@ impl App {
 async fn collect(app: &App) -> Report {
     let query = app
         .site
-        .status_with(app.resends.query(), door::tick::after(2));
+        .status_with(app.resends.query(), base::tick::after(2));
     let (site, changed) = query.await;
     app.resends.handle_answer(changed.flatten());
     let letters = dead_letters::unseen(app, &site).await;
@@ -337,7 +337,7 @@ fn base_report(app: &App) -> Report {
         pid: std::process::id(),
         node: app.facts.node.clone(),
         up_s: app.started.elapsed().as_secs(),
-        time_ms: door::wall_ms(),
+        time_ms: base::wall_ms(),
         clock: Clock {
             synced: machine::clock_synced(),
             trusted: machine::clock_trusted(),

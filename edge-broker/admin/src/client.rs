@@ -9,8 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use base::background::{self, BoxFuture};
 use bytes::{Buf, Bytes, BytesMut};
-use door::background::{self, BoxFuture};
 use host::failure::{Exit, Failure, Refusal};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -100,7 +100,7 @@ impl Gateway {
                 .await
                 .map(drop)
         };
-        let answer = smol::block_on(door::within(limit, probe));
+        let answer = smol::block_on(base::within(limit, probe));
         let seconds = limit.as_secs();
         let timed_out = || no_answer(format!("it has been silent for {seconds} s"));
         answer.ok_or_else(timed_out)?

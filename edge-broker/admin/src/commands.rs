@@ -78,7 +78,7 @@ pub async fn create(app: &App, spec: TopicSpec) -> Result<TopicInfo, Refused> {
             "" => refused.fix("choose a name that begins with a letter or a digit"),
             name => refused.fix(format!(
                 "edge-broker topic create {}",
-                door::shell_word(name)
+                settings::shell_word(name)
             )),
         });
     }
@@ -263,7 +263,7 @@ async fn publish_record(
         value: Some(value),
     };
     let record = Record {
-        timestamp_ms: door::wall_ms(),
+        timestamp_ms: base::wall_ms(),
         key,
         value: Some(value),
         headers: headers.into_iter().map(header).collect(),
@@ -372,7 +372,7 @@ pub fn no_such_topic(site: &edge_site::Site, name: &str) -> Refused {
 /// Like `no_such_topic`, but for a command that also has `--mqtt`. An MQTT topic with one level
 /// looks like the name of a topic.
 pub fn no_topic_to_read(site: &edge_site::Site, command: &str, name: &str) -> Refused {
-    let filter = door::shell_word(format!("{name}/#"));
+    let filter = settings::shell_word(format!("{name}/#"));
     let fix = format!("if it is an MQTT topic: edge-broker {command} --mqtt {filter}");
     no_such_topic(site, name).fix(fix)
 }

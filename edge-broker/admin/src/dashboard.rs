@@ -38,7 +38,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use door::{Tls, background, lock, within};
+use base::{background, lock, within};
+use door::Tls;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
@@ -138,7 +139,7 @@ impl Dashboard {
     pub fn new() -> Dashboard {
         Dashboard {
             begun: Instant::now(),
-            run: RandomState::new().hash_one(door::wall_ms()).into(),
+            run: RandomState::new().hash_one(base::wall_ms()).into(),
             program: OnceLock::new(),
             logins: Logins::new(),
             history: Mutex::default(),
@@ -178,7 +179,7 @@ impl Dashboard {
     }
 
     fn history(&self, request: &HistoryRequest) -> Columns {
-        let zero_ms = door::wall_ms() - self.begun.elapsed().as_millis() as i64;
+        let zero_ms = base::wall_ms() - self.begun.elapsed().as_millis() as i64;
         lock(&self.history).columns(request, zero_ms)
     }
 

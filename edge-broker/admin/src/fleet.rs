@@ -13,9 +13,9 @@ mod table;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base::{background, lock, wall_ms};
 use bridge::{StatusMessage, follow_sites};
 use cloud_sync::{StatusEvent, StatusTopic, TopicFailure};
-use door::{background, lock, wall_ms};
 use host::failure::{Exit, Failure};
 use smol::{Task, Timer};
 

@@ -135,7 +135,7 @@ mod tests {
 
     impl Part for Named {
         fn stop(self: Arc<Self>) -> Boxed<()> {
-            Box::pin(async move { door::lock(&self.1).push(self.0) })
+            Box::pin(async move { base::lock(&self.1).push(self.0) })
         }
     }
 
@@ -154,7 +154,7 @@ mod tests {
         }
         smol::block_on(parts.stop());
         assert_eq!(
-            *door::lock(&stopped),
+            *base::lock(&stopped),
             ["kafka", "mqtt", "central", "log", "links"]
         );
     }

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Instant;
 
-use door::background::BoxFuture;
-use door::{background, lock};
+use base::background::BoxFuture;
+use base::{background, lock};
 use smol::Task;
 use smol::channel::{Receiver, Sender, bounded};
 use smol::future::FutureExt;

@@ -38,7 +38,7 @@ pub mod store;
 
 use std::sync::{Arc, Mutex};
 
-use door::{Live, background, lock};
+use base::{Live, background, lock};
 use edge_site::resend::ResendState;
 use host::units::show_count;
 use mqtt_door::Broker;

@@ -1,6 +1,6 @@
 //! `rule try`: runs a rule on the log of this gateway, and streams the progress to the command.
 
-use door::background;
+use base::background;
 use host::failure::Failure;
 use host::nearest::suggest;
 use rules::{RuleConfig, Trial, TrialScope};

@@ -13,7 +13,8 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use door::{Stream, Tls, background, lock, within};
+use base::{background, lock, within};
+use door::{Stream, Tls};
 use host::bind_failure::{cannot_listen, cannot_listen_by_key};
 use host::failure::{Exit, Failure};
 use smol::future::Boxed;
@@ -224,7 +225,7 @@ async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
         if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_CHECK)) {
             background::unblock(move || tls.look()).await;
         }
-        door::tick::next().await;
+        base::tick::next().await;
     }
 }
 

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base::{Live, background};
 use bridge::UpstreamConfig;
 use cloud_sync::{CentralConfig, Commands, CommandsConfig};
-use door::{Live, background};
 use edge_site::{CursorConfig, CursorStart, Site, TopicConfig};
 use host::machine;
 use mqtt_door::Broker;
@@ -261,7 +261,7 @@ impl Uplinks {
         // The empty query ensures that the site has received their progress, which the flush then
         // writes.
         let _ = self.site.ask(|_| ()).await;
-        door::within(PROGRESS_TIMEOUT, self.site.flush()).await;
+        base::within(PROGRESS_TIMEOUT, self.site.flush()).await;
     }
 
     /// Starts those of `configs` that do not run yet.
@@ -282,18 +282,18 @@ impl Uplinks {
         let reader = self.all().iter().find_map(|it| it.extras.reader.clone());
         self.history.set_reader(reader);
         if time_source.is_none() {
-            door::date::forget_central();
+            base::date::forget_central();
         }
     }
 
     /// Passes the report to each uplink's reporter, which sends a status record if one is due.
     pub(crate) fn handle_report(&self, report: &crate::report::Report, in_force: InForce<'_>) {
         if report.clock.synced == Some(true) {
-            door::date::forget_central();
+            base::date::forget_central();
         }
         let offsets_ms = clock_offsets_ms();
         for uplink in self.all() {
-            if door::lock(&uplink.remedies).handle_clock(offsets_ms) {
+            if base::lock(&uplink.remedies).handle_clock(offsets_ms) {
                 uplink.retry_denied();
             }
         }
@@ -346,8 +346,8 @@ impl Uplinks {
     /// Ends the waits of the denied uplinks whose secrets or certificates have changed. Blocks.
     pub(crate) fn retry_with_new_files(&self) {
         for uplink in self.all() {
-            let stamps = door::pki::stamps(&uplink.config.kind().files().paths());
-            if door::lock(&uplink.remedies).handle_stamps(stamps) {
+            let stamps = base::pki::stamps(&uplink.config.kind().files().paths());
+            if base::lock(&uplink.remedies).handle_stamps(stamps) {
                 uplink.retry_denied();
             }
         }

@@ -8,8 +8,8 @@ mod archive;
 
 use std::time::Duration;
 
+use base::background;
 use cloud_sync::verify::{Counts, Problem, Progress, Selection, Verified};
-use door::background;
 use edge_site::{CENTRAL, Cursor, LossCause, Site};
 use host::failure::Failure;
 use host::nearest::suggest;
@@ -155,7 +155,7 @@ impl Verifier {
             }
             Some(())
         };
-        if door::within(READY_WAIT_MAX, ready)
+        if base::within(READY_WAIT_MAX, ready)
             .await
             .flatten()
             .is_none()

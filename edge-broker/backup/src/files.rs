@@ -186,7 +186,7 @@ pub fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     let why = match read {
         Ok(count) if count as u64 <= FILE_BYTES_MAX => return Ok(bytes),
         Ok(_) => "it has grown too large".to_owned(),
-        Err(error) => door::why_unreadable(&error),
+        Err(error) => base::why_unreadable(&error),
     };
     let text = format!(
         "a file has changed during the backup, {why}: {}",

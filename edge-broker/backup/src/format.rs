@@ -95,7 +95,7 @@ impl From<Fault> for Failure {
                     .fix(COPY_AGAIN)
             }
             Fault::Unreadable(error) => {
-                let why = door::why_unreadable(&error);
+                let why = base::why_unreadable(&error);
                 Failure::io(format!("the backup cannot be read: {why}")).fix(COPY_AGAIN)
             }
         }

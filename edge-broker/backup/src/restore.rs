@@ -83,7 +83,7 @@ pub fn restore(
         refuse_member(&archive, as_new)?;
     }
     let owner = target.choose_owner(archive.manifest.owner);
-    let jumps = jumps(archive.manifest.about.time_ms, door::wall_ms());
+    let jumps = jumps(archive.manifest.about.time_ms, base::wall_ms());
     let folder = target.partial();
     let has_archive = archive.state.has_archive();
     let unfinished_rules = match as_new {

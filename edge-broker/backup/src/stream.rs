@@ -9,8 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use base::within;
 use bytes::Bytes;
-use door::within;
 use edge_log::{DiskError, ReadError, Snapshot, SnapshotError};
 use edge_site::{Site, SiteConfig, node_id};
 use host::failure::{Exit, Failure, Refusal};
@@ -126,7 +126,7 @@ fn write(origin: &Origin, options: Order, parts: &mut PartWriter<Chunks>) -> Res
         Failure::refused("another backup is running").fix("wait until it ends, or stop it")
     })?;
     let mut snapshot = begin_snapshot(&origin.site)?;
-    let time_ms = door::wall_ms();
+    let time_ms = base::wall_ms();
     let spool = SpoolReader::begin(&origin.site);
     let mut captured = capture(&origin.site, options.state_only)?;
     let log_bytes = snapshot.select(captured.index, captured.coverage.starts());

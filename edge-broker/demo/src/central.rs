@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use door::within;
+use base::within;
 
 use super::TOPIC;
 use super::check::Destination;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use admin::api::{Earlier, EarlierPoint, Ticket, path};
-use door::background;
+use base::background;
 use load_generator::{Field, Plan};
 
 use super::gateway::{ANY_PORT, GatewaySpec};
@@ -72,6 +72,6 @@ async fn link_text(spec: &GatewaySpec) -> io::Result<String> {
          dashboard:\n\n  {}\n\nThe link works once, and for a minute. For another one:\n\n  \
          edge-broker dashboard --data {}\n",
         ticket.link(&format!("http://{}", ticket.address)),
-        door::shell_word(spec.data().display())
+        settings::shell_word(spec.data().display())
     ))
 }

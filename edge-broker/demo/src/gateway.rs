@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use admin::api::path;
 use admin::client;
 use admin::report::Report;
-use door::{background, within};
+use base::{background, within};
 use host::failure::Failure;
 use rustix::process::{Pid, Signal, kill_process};
 use smol::Timer;

@@ -276,7 +276,7 @@ impl Scenario for Pair {
 
     fn inspection_commands(&self) -> String {
         let folder = &self.gateways[0].spec.folder;
-        let folder = door::shell_word(folder.parent().unwrap_or(folder).display());
+        let folder = settings::shell_word(folder.parent().unwrap_or(folder).display());
         let [first, second] = gateways::NAMES;
         format!(
             "\nkept {folder}\n  \

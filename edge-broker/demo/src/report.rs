@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use door::background;
+use base::background;
 use load_generator::Field;
 
 use super::check::{Destination, Findings};

@@ -143,7 +143,7 @@ impl Run {
 
     /// Shows an event that happens now.
     pub fn event(&mut self, what: &str, detail: &str) {
-        self.events.push((door::wall_ms(), what.to_owned()));
+        self.events.push((base::wall_ms(), what.to_owned()));
         self.event_at(self.elapsed(), what, detail);
     }
 

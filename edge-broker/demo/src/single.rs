@@ -219,7 +219,7 @@ impl Scenario for Single {
     fn inspection_commands(&self) -> String {
         let (folder, data, config) = (&self.spec.folder, self.spec.data(), self.spec.config());
         let [folder, data, config] =
-            [folder, &data, &config].map(|it| door::shell_word(it.display()));
+            [folder, &data, &config].map(|it| settings::shell_word(it.display()));
         format!(
             "\nkept {folder}\n  \
              edge-broker serve --data {data} --config {config} --mqtt localhost:0 --admin \"\" \

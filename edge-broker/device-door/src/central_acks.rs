@@ -8,7 +8,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
-use door::lock;
+use base::lock;
 use edge_site::heap::block_bytes;
 use edge_site::{Gauge, Held, TopicPartition};
 use mqtt_door::{Ends, Numbers};

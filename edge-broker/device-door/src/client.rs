@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use base::within;
 use door::departures::Departure;
 use door::rights::{Action, Resource, Rights};
-use door::within;
 use edge_site::{AckLevel, Held, LossCause, Pressure, Refused, TopicError};
 use firmware_client::Level;
 use firmware_client::gateway::{CommandError, Message, Output, Reason, Session};
@@ -716,13 +716,13 @@ fn bytes_of(message: &Message) -> usize {
 /// set.
 fn trusted_ms() -> u64 {
     match machine::clock_trusted() {
-        true => door::wall_ms().unsigned_abs(),
+        true => base::wall_ms().unsigned_abs(),
         false => 0,
     }
 }
 
 fn numbered(messages: Vec<Message>) -> Vec<Numbered> {
-    let now_ms = door::wall_ms();
+    let now_ms = base::wall_ms();
     let numbered = messages.into_iter().map(|message| Numbered {
         number: message.number,
         topic: message.topic.to_string(),

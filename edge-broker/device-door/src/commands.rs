@@ -19,7 +19,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::lock;
+use base::lock;
 use edge_site::state::Session;
 use edge_site::{
     AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, FrameReader, LogPosition,

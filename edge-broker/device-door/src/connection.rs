@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use door::{lock, within};
+use base::{lock, within};
 use firmware_client::gateway::{Output, Session};
 use mqtt_door::OfflineReason;
 use smol::Timer;

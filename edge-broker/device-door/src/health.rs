@@ -142,7 +142,7 @@ impl Health {
             fix: format!(
                 "check the wiring, and that the device sends at {baud} baud (device.serial.baud); \
                  this shows its frames: edge-broker device watch {}",
-                door::shell_word(path)
+                settings::shell_word(path)
             ),
         })
     }

@@ -28,9 +28,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use base::{Live, lock};
 use door::departures::Departure;
 use door::limits::SaidLately;
-use door::{BindError, Endpoint, ListenerPlan, Listeners, Live, PendingConnections, Stream, lock};
+use door::{BindError, Endpoint, ListenerPlan, Listeners, PendingConnections, Stream};
 use edge_site::{Site, TopicError};
 use firmware_client::gateway::Rules;
 use mqtt_door::Broker;
@@ -140,7 +141,7 @@ async fn open(
     listeners::listen(&door, &all, bound);
     let mut lines = serial::Lines::default();
     lines.start_missing(&door);
-    let commands = door::spawn(site.vital("commands for devices", commands.follow()));
+    let commands = base::spawn(site.vital("commands for devices", commands.follow()));
     Ok(Devices {
         door,
         listeners: all,

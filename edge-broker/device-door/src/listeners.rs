@@ -39,7 +39,7 @@ pub(super) fn listen(door: &Arc<Door>, all: &Listeners<Address>, plan: ListenerP
     door.set_fault("device.socket", fault);
     all.commit(plan, |listener, socket| {
         let accept = accept(door.clone(), listener, socket);
-        door::spawn(door.site.vital("device listener", accept))
+        base::spawn(door.site.vital("device listener", accept))
     });
 }
 
@@ -47,7 +47,7 @@ async fn accept(door: Arc<Door>, listener: Arc<Listener<Address>>, socket: Socke
     let serve = |stream: Stream, peer: String, seal: bool| {
         let (door, listener, rules) = (door.clone(), listener.clone(), door.rules(seal));
         let serving = async move { or(door.serve(stream, peer, rules), listener.closed()).await };
-        door::spawn(serving).detach();
+        base::spawn(serving).detach();
     };
     match socket {
         Socket::Tcp(socket) => {

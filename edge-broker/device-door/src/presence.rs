@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
+use base::{Signal, lock};
 use door::departures::{Departure, Departures};
 use door::rates::{Noted, Rates};
-use door::{Signal, lock};
 use mqtt_door::{Broker, OfflineReason, Online};
 
 /// A connection that has sent a frame within this time is probably still alive.

@@ -6,7 +6,7 @@ mod port;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use door::lock;
+use base::lock;
 use smol::future::or;
 use smol::{Task, Timer};
 
@@ -52,7 +52,7 @@ impl Lines {
         for line in settings.serial.iter().filter(is_missing) {
             self.started += 1;
             let serve = serve(door.clone(), self.started, line.clone());
-            let task = door::spawn(door.site.vital("serial line", serve));
+            let task = base::spawn(door.site.vital("serial line", serve));
             self.served.push((line.clone(), task));
         }
     }

@@ -20,7 +20,7 @@ pub enum Sessions {
 }
 
 fn session(rules: Rules, now_ms: u64) -> io::Result<Session> {
-    Ok(Session::new(rules, door::random()?, now_ms))
+    Ok(Session::new(rules, base::random()?, now_ms))
 }
 
 impl Sessions {
@@ -38,7 +38,7 @@ impl Sessions {
             rules,
             ..LineRules::default()
         };
-        let line = Line::new(rules, &serial.addresses, door::random()?, now_ms);
+        let line = Line::new(rules, &serial.addresses, base::random()?, now_ms);
         Ok(Sessions::Many(Box::new(line), rules))
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use door::{escape, lock};
+use base::{escape, lock};
 use host::units::show_time;
 use smol::channel::{Receiver, Sender, bounded};
 
@@ -36,7 +36,7 @@ impl Watchers {
     /// Sends `text` to the watchers of this device or connection, with a timestamp that shows how
     /// long an answer took.
     pub fn trace(&self, device: &str, line: &str, text: &str) {
-        let time = show_time(door::wall_ms());
+        let time = show_time(base::wall_ms());
         let mut list = lock(&self.list);
         list.retain(|(watched, sender)| {
             if watched == device || watched == line {

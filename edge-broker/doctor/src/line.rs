@@ -4,7 +4,7 @@
 use std::fmt;
 
 use alarm_codes::AlarmCode;
-use door::escape;
+use base::escape;
 use host::table::counted;
 use serde::{Deserialize, Serialize};
 
@@ -177,7 +177,7 @@ mod tests {
         let line = Line::fail(
             "serial",
             "/dev/a\nok \x1b[2J",
-            door::shell_word("/it's; here"),
+            settings::shell_word("/it's; here"),
         );
         let text = line.to_string();
         assert_eq!(text.lines().count(), 2, "{text}");

@@ -110,7 +110,7 @@ pub struct Listener {
 impl Listener {
     /// Whether the listener is reachable only from this machine.
     pub(crate) fn is_local(&self) -> bool {
-        door::parse_address(&self.address).is_ok_and(|(host, _)| door::is_loopback(&host))
+        base::parse_address(&self.address).is_ok_and(|(host, _)| base::is_loopback(&host))
     }
 }
 
@@ -137,8 +137,8 @@ impl Subject {
 
 /// Formats a shell-quoted `edge-broker` command line for a data folder and a configuration file.
 pub fn command(arguments: &str, data: &Path, config: Option<&Path>) -> String {
-    let config = config.map(|file| format!(" --config {}", door::shell_word(file.display())));
-    let data = door::shell_word(data.display());
+    let config = config.map(|file| format!(" --config {}", settings::shell_word(file.display())));
+    let data = settings::shell_word(data.display());
     format!(
         "edge-broker {arguments} --data {data}{}",
         config.unwrap_or_default()

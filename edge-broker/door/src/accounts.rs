@@ -189,7 +189,7 @@ impl Accounts {
         let mut tables = self.lock();
         change(&mut tables);
         tables.refresh_decoys();
-        crate::lock(&self.usages).update_limits(&tables);
+        base::lock(&self.usages).update_limits(&tables);
         self.version.fetch_add(1, Ordering::Release);
     }
 
@@ -201,12 +201,12 @@ impl Accounts {
         replaces: bool,
     ) -> Result<QuotaLease, TooManyConnections> {
         let tables = self.lock();
-        crate::lock(&self.usages).enter(&tables, user, replaces)
+        base::lock(&self.usages).enter(&tables, user, replaces)
     }
 
     /// The users that have been throttled by their quotas, in no particular order.
     pub fn throttled(&self) -> Vec<(Option<String>, Throttled)> {
-        crate::lock(&self.usages).throttled()
+        base::lock(&self.usages).throttled()
     }
 
     /// A counter that increases with each change to the accounts.

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use crate::certificate::{alternative_name, common_name};
-use crate::pki::TlsVersion;
+use base::certificate::{alternative_name, common_name};
+use base::pki::TlsVersion;
+
 use crate::tls::{Tls, TlsFiles};
 
 const BOTH_OR_NEITHER: &str = "goes together with cert_file: set both or neither";

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::fmt::Display;
 use std::sync::Mutex;
 
-use crate::{lock, wall_ms};
+use base::{lock, wall_ms};
 
 /// The maximum length of the list.
 pub const DEPARTURES_MAX: usize = 500;

@@ -5,10 +5,11 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
+use base::{parse_address, resolve};
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 use smol::Async;
 
-use crate::{Stream, parse_address, resolve};
+use crate::Stream;
 
 /// An error in binding a listener.
 #[derive(Debug)]

@@ -15,11 +15,12 @@ use std::os::unix::net::{self, UnixListener};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use base::{Live, lock};
 use smol::channel::{Receiver, Sender, bounded};
 use smol::{Async, Task};
 
 use crate::listen::bind_replacing;
-use crate::{BindError, Live, bind_unix, lock};
+use crate::{BindError, bind_unix};
 
 /// An endpoint to listen on, as written in the configuration.
 #[derive(Clone, Debug)]

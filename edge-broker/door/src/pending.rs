@@ -11,9 +11,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use base::{Signal, lock, within};
 use smol::channel::{Receiver, Sender, bounded};
-
-use crate::{Signal, lock, within};
 
 /// The time in which a client has to send something while others wait.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);

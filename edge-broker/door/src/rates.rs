@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
-use crate::lock;
+use base::lock;
 
 /// The length of a period. A rate covers between one and two of them.
 pub const PERIOD_S: u64 = 5;

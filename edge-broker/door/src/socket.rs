@@ -9,9 +9,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
+use base::reactor::{Reactor, Readiness};
 use smol::io::{AsyncRead, AsyncWrite};
-
-use crate::reactor::{Reactor, Readiness};
 
 /// How long a drained socket is assumed to stay empty, unless an event arrives.
 ///

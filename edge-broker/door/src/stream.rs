@@ -8,12 +8,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use base::reactor::Reactor;
+use base::within;
 use smol::Async;
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Cursor};
 
-use crate::reactor::Reactor;
 use crate::socket::Socket;
-use crate::within;
 
 /// A connection that a door accepted.
 ///
@@ -22,7 +22,7 @@ use crate::within;
 /// The sockets of `smol::net` drop their waker on success, so a response longer than the socket's
 /// buffer would stall forever.
 ///
-/// A TCP socket that is read in a task of [`spawn`](crate::spawn) moves to the reactor of that
+/// A TCP socket that is read in a task of [`spawn`](base::spawn) moves to the reactor of that
 /// thread, and is a `Layer` from then on.
 ///
 /// A write completes only once the operating system has the bytes, even through TLS, so callers

@@ -19,6 +19,8 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
+use base::certificate::{Expiry, is_for_host};
+use base::{Stamp, background};
 use futures_rustls::LazyConfigAcceptor;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
@@ -27,8 +29,7 @@ use smol::lock::Semaphore;
 
 use self::files::Loaded;
 pub use self::files::TlsFiles;
-use crate::certificate::{Expiry, is_for_host};
-use crate::{Refused, Stamp, Stream, background};
+use crate::{Refused, Stream};
 
 /// The most handshakes computed concurrently. Below this limit, there is one per core.
 const HANDSHAKES_MAX: usize = 8;

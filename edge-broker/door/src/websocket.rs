@@ -18,12 +18,13 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use base::random;
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use self::frames::{BINARY, CLOSE, Frames, PONG, Role, frame, masked_frame};
 pub(crate) use self::upgrade::refusal;
 use self::upgrade::{Accepted, answer};
-use crate::{Refused, Stream, linger, random};
+use crate::{Refused, Stream, linger};
 
 /// The size limit of the HTTP request. It allows for the cookies that browsers send.
 const REQUEST_BYTES_MAX: usize = 16 << 10;

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use admin::messages::Message;
 use admin::record::{Blob, hex};
-use door::{Syntax, escape_as};
+use base::{Syntax, escape_as};
 use edge_site::Record;
 use host::cells::{escape_formula, printable, quoted, unescape_formula};
 use host::units::show_time;

@@ -5,7 +5,7 @@ use std::hash::Hasher;
 use std::io::{BufReader, Read};
 
 use admin::messages::import::{Incoming, Needs};
-use door::escape;
+use base::escape;
 use edge_site::headers::IMPORTED;
 use edge_site::{Header, Record, check_topic_name};
 use host::failure::Failure;
@@ -67,7 +67,7 @@ impl Messages {
     /// Begins at the start of a file.
     pub fn new(file: Box<dyn Read>, options: Options) -> Messages {
         let text =
-            BufReader::with_capacity(64 << 10, Box::new(door::text_reader(file)) as Box<dyn Read>);
+            BufReader::with_capacity(64 << 10, Box::new(base::text_reader(file)) as Box<dyn Read>);
         Messages {
             rows: Rows::new(text, options.time_unit),
             options,

@@ -8,7 +8,7 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::{background, lock};
+use base::{background, lock};
 use edge_log::{ReadError, SliceSpan, StoredLog};
 use edge_site::{Held, Memory};
 

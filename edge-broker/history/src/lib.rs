@@ -27,7 +27,7 @@ mod updates;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::background;
+use base::background;
 use edge_site::{Pressure, Site};
 use routes::RoutesNow;
 use smol::lock::Semaphore;
@@ -103,7 +103,7 @@ impl History {
     pub async fn maintain(self) {
         let mut upkeep = indexes::Upkeep::default();
         loop {
-            door::tick::next().await;
+            base::tick::next().await;
             if let Some(mut cache) = self.0.last_values.try_lock() {
                 cache.forget_if_unused();
             }

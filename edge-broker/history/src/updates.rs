@@ -8,8 +8,8 @@ mod followers;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use base::{background, lock};
 use bytes::Bytes;
-use door::{background, lock};
 use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, Site};
 
 pub(crate) use self::followers::Followers;

@@ -10,7 +10,7 @@ pub fn printable(bytes: &[u8]) -> Option<&str> {
         [..0x20 | 0x7f, ..] | [0xc2, 0x80..=0x9f, ..] => true,
         _ => false,
     };
-    let is_printable = door::is_printable_ascii(bytes) || !(0..bytes.len()).any(is_control);
+    let is_printable = base::is_printable_ascii(bytes) || !(0..bytes.len()).any(is_control);
     str::from_utf8(bytes).ok().filter(|_| is_printable)
 }
 

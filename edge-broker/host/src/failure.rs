@@ -6,7 +6,7 @@ use std::fmt;
 use std::io::Write;
 use std::process::ExitCode;
 
-use door::escape;
+use base::escape;
 use serde::{Deserialize, Serialize};
 
 /// Exit codes, following sysexits.h where it has a suitable one. Each code from 64 on calls for a

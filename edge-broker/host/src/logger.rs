@@ -16,7 +16,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use door::{Syntax, escape, escape_as, lock};
+use base::{Syntax, escape, escape_as, lock};
 use env_filter::Filter;
 use log::{Level, LevelFilter, Metadata, Record};
 
@@ -56,7 +56,7 @@ enum Format {
 }
 
 /// The packages of this program that log, by their names in log lines and in `log.modules`.
-pub const OURS: [&str; 18] = [
+pub const OURS: [&str; 19] = [
     "mqtt",
     "kafka",
     "device",
@@ -71,6 +71,7 @@ pub const OURS: [&str; 18] = [
     "membership",
     "peers",
     "door",
+    "base",
     "host",
     "edge_broker",
     "edge_site",
@@ -190,7 +191,7 @@ impl log::Log for Logger {
             return;
         };
         let event = Event {
-            unix_ms: door::wall_ms(),
+            unix_ms: base::wall_ms(),
             level: record.level(),
             module: package_of(record.target()),
             message: &message,

@@ -14,11 +14,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::Instant;
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::ClockTrust;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-pub use door::is_image;
+pub use base::is_image;
 pub use medium::{Medium, medium};
 pub use memory::{MemoryLimit, memory_limit};
 pub use mounts::{Mount, Mounts};
@@ -68,7 +68,7 @@ pub fn clock_synced() -> Option<bool> {
     // Finding that there is no service takes five system calls, so that result is cached for a
     // second.
     static NONE_FOUND: Mutex<Option<Instant>> = Mutex::new(None);
-    let mut none_found = door::lock(&NONE_FOUND);
+    let mut none_found = base::lock(&NONE_FOUND);
     let mut synced = None;
     if none_found.is_none_or(|at| at.elapsed().as_secs() >= 1) {
         synced = synced_by(Path::new("/run"), kernel_clock::is_synchronised);
@@ -81,7 +81,7 @@ pub fn clock_synced() -> Option<bool> {
 
 /// Whether a time service or central confirms the wall-clock reading `wall_ms`.
 pub fn clock_confirmed(wall_ms: i64) -> bool {
-    door::date::is_shown_by_central(wall_ms) || clock_synced() == Some(true)
+    base::date::is_shown_by_central(wall_ms) || clock_synced() == Some(true)
 }
 
 /// Files that a running chrony, ntpd or openntpd leaves in /run. These services report their state
@@ -110,14 +110,14 @@ pub fn clock_trusted() -> bool {
 
 /// The reading of the machine's clock if it has evidently not been set, and otherwise `None`.
 pub fn unset_clock_ms() -> Option<i64> {
-    Some(door::date::machine_ms()).filter(|ms| *ms <= BUILT_AT_MS && clock_synced() != Some(true))
+    Some(base::date::machine_ms()).filter(|ms| *ms <= BUILT_AT_MS && clock_synced() != Some(true))
 }
 
 /// How far the wall-clock reading `wall_ms` can be trusted.
 pub fn clock_trust(wall_ms: i64) -> ClockTrust {
     match (clock_synced(), wall_ms > BUILT_AT_MS) {
         (Some(true), _) | (None, true) => ClockTrust::Right,
-        (Some(false), true) if door::date::is_shown_by_central(door::wall_ms()) => {
+        (Some(false), true) if base::date::is_shown_by_central(base::wall_ms()) => {
             ClockTrust::Right
         }
         (Some(false), true) => ClockTrust::Unsynced,

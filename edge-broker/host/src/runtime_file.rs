@@ -76,7 +76,7 @@ impl RuntimeFile {
     pub fn write(&self, text: &str) -> io::Result<()> {
         let mut outcome = Err(io::ErrorKind::NotFound.into());
         for path in &self.paths {
-            outcome = door::replace_file(path, text.as_bytes(), |_| Ok(()));
+            outcome = base::replace_file(path, text.as_bytes(), |_| Ok(()));
             if outcome.is_ok() {
                 break;
             }

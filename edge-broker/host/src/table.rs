@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use door::escape;
+use base::escape;
 use textwrap::core::display_width;
 use textwrap::{Options, WordSplitter};
 

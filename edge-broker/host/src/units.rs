@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-pub use door::parse_address;
+pub use base::parse_address;
 pub use settings::parse_duration_ms;
 
 /// Formats a size in decimal units, such as `17 MB` for 16777216. Values below ten get one decimal

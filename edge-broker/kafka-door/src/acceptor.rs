@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use door::{Endpoint, Layers, ListenerPlan, Listeners, Socket, Stream, background, parse_address};
+use base::{background, parse_address};
+use door::{Endpoint, Layers, ListenerPlan, Listeners, Socket, Stream};
 use host::failure::{Exit, Failure};
 use smol::future::{FutureExt, or};
 
@@ -147,7 +148,7 @@ async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Close
     });
     let deadline = async {
         let limit = Duration::from_secs(timeout_s);
-        door::within(limit, permit.lost()).await;
+        base::within(limit, permit.lost()).await;
         let what = "it did not log in in time, kafka.login_timeout_s";
         Err(Closed::ByGateway(what, timeout_s.to_string()))
     };

@@ -16,7 +16,8 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use door::{Listeners, lock, within};
+use base::{lock, within};
+use door::Listeners;
 use edge_site::Site;
 use kafka_wire::protocol::KafkaString;
 use smol::Async;
@@ -143,7 +144,7 @@ impl Brokers {
                 lock(&self.directory).handle_own(own, networks);
                 self.probe(started.elapsed()).await;
             }
-            door::tick::next().await;
+            base::tick::next().await;
         }
     }
 

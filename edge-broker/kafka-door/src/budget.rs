@@ -17,7 +17,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
-use door::lock;
+use base::lock;
 use edge_site::state::Owner;
 use edge_site::{Held, Site};
 

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use base::{background, parse_address};
 use bytes::BytesMut;
 use door::accounts::{Access, TooManyConnections};
 use door::departures::Departure;
-use door::{background, parse_address};
 use edge_site::Site;
 use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
 use edge_site::state::{GroupState, Owner, State};

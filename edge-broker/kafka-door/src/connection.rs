@@ -11,10 +11,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use base::tick::within;
 use bytes::{Buf, Bytes, BytesMut};
 use door::Stream;
 use door::quota::Flow;
-use door::tick::within;
 use kafka_wire::protocol::ApiKey;
 use smol::future::{or, pending, poll_once};
 use smol::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use door::lock;
+use base::lock;
 use edge_site::{Site, Topic, TopicId};
 use kafka_wire::CopyVerdict;
 use routes::{CopyKind, Routes};

@@ -31,14 +31,12 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use base::{Live, background, lock, within};
 use door::accounts::Accounts;
 use door::departures::{Departure, Departures};
 use door::limits::SaidLately;
 use door::quota::QuotaChange;
-use door::{
-    BindError, Endpoint, ListenerPlan, Listeners, Live, PendingConnections, background, lock,
-    within,
-};
+use door::{BindError, Endpoint, ListenerPlan, Listeners, PendingConnections};
 use edge_site::coordinator::Call;
 use edge_site::{Marks, Site, TopicPartition};
 use host::bind_failure::cannot_listen;

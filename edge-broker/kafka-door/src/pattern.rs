@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::background;
+use base::background;
 use edge_site::Topic;
 use kafka_wire::protocol::ErrorCode;
 use regex_lite::{Regex, RegexBuilder};
@@ -34,7 +34,7 @@ pub(super) async fn matching(
     pattern: &str,
     topics: Vec<Arc<Topic>>,
 ) -> Result<Option<Vec<Arc<Topic>>>, ApiError> {
-    let Some(permit) = door::within(TIMEOUT, MATCH_PERMIT.acquire()).await else {
+    let Some(permit) = base::within(TIMEOUT, MATCH_PERMIT.acquire()).await else {
         return Ok(None);
     };
     let pattern = pattern.to_owned();

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use base::lock;
 use door::accounts::{Throttled, Waits};
-use door::lock;
 use door::rates::{Noted, Rates};
 
 /// One connection of a Kafka client, which usually has two or three.

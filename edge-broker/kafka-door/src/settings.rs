@@ -1,7 +1,8 @@
 //! Settings of the Kafka door: `[kafka]` and `[[kafka.listener]]`.
 
-use door::pki::TlsVersion;
-use door::{Anonymous, ClientCertificate, ClientIdentity, parse_address};
+use base::parse_address;
+use base::pki::TlsVersion;
+use door::{Anonymous, ClientCertificate, ClientIdentity};
 
 const KIB: i64 = 1 << 10;
 const MIB: i64 = 1 << 20;

@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use door::background;
+use base::background;
 use edge_log::StoreConfig;
 use edge_site::{
     Committed, FORWARD_DEFAULT, OnDamage, Piece, Site, SiteConfig, Topic, TopicError,
@@ -173,7 +173,7 @@ impl Membership {
         // The copy of the site's log may end before the newest accounts.
         let mut commits = self.site.watch();
         while !self.is_in_own_log().await {
-            door::within(RETRY_PAUSE, commits.changed()).await;
+            base::within(RETRY_PAUSE, commits.changed()).await;
         }
         let data = self.data.clone();
         let file_users = background::unblock(move || accounts::saved_file_users(&data)).await;

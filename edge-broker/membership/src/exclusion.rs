@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::{background, lock};
+use base::{background, lock};
 use edge_site::Member;
 use peers::{Identity, JOIN, Key, Refusal, ask};
 use serde::{Deserialize, Serialize};

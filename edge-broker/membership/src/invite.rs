@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::{Member, Members, SiteStatus, TopicError};
 use host::failure::Failure;
 use peers::Key;
@@ -35,7 +35,7 @@ impl Membership {
         self.check_not_excluded()?;
         self.found(request.name.as_deref()).await?;
         let links = self.open(self.site.members().site_id).await?;
-        let secret = Secret(door::random().map_err(Failure::io)?);
+        let secret = Secret(base::random().map_err(Failure::io)?);
         lock(&self.invitations).add(self.now_ms(), secret.clone());
         let members = self.site.members();
         let own = addresses::own(&self.config, links.listen_addr());
@@ -129,7 +129,7 @@ impl Membership {
 
     async fn wait_for_lead(&self) -> Result<(), Failure> {
         let mut lead = self.site.watch_lead();
-        let leads = door::within(PROMOTION_MAX, async {
+        let leads = base::within(PROMOTION_MAX, async {
             while !self.site.lead().is_here {
                 lead.changed().await;
             }

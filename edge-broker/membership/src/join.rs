@@ -12,9 +12,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::{background, lock, within};
 use bytes::Bytes;
 use cloud_sync::CentralReferee;
-use door::{background, lock, within};
 use edge_site::Members;
 use edge_site::copy::{CopyRequest, copy_into, new_store};
 use host::failure::Failure;
@@ -500,7 +500,7 @@ fn unreachable_error(reasons: &[(String, RequestError)]) -> Failure {
     else {
         return failure;
     };
-    let (host, port) = door::parse_address(address).unwrap_or_default();
+    let (host, port) = base::parse_address(address).unwrap_or_default();
     failure
         .fix("check that the gateway runs there; see its site.listen and site.addresses")
         .fix(format!("let UDP port {port} through, both ways"))

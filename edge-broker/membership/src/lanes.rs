@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::Site;
 use edge_site::core::PeerMessage;
 use peers::{Event, Lane, Links};

@@ -35,9 +35,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use base::{Live, background, lock, parse_address, resolve};
 use bytes::Bytes;
 use cloud_sync::CentralConfig;
-use door::{Live, background, lock, parse_address, resolve};
 use edge_site::{Member, Members, Site, SiteConfig};
 use host::failure::{Exit, Failure, Refusal};
 use peers::{Event, Identity, Key, Links, LinksConfig, Peer, Revision};
@@ -356,7 +356,7 @@ pub struct LinkState {
 
 /// Generates a random id for a new site. It is never 0.
 pub fn new_site_id() -> Result<u128, Failure> {
-    Ok(u128::from_be_bytes(door::random().map_err(Failure::io)?) | 1)
+    Ok(u128::from_be_bytes(base::random().map_err(Failure::io)?) | 1)
 }
 
 /// Returns the key that identifies a data folder's gateway to its peers. The first call creates it.

@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use base::{background, lock, within};
 use bytes::Bytes;
-use door::{background, lock, within};
 use edge_site::Site;
 use edge_site::copy::{CopyAnswer, CopyRequest};
 use peers::{Event, Lane, Links};

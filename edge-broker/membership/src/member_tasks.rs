@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use door::background;
+use base::background;
 use edge_site::Member;
 use edge_site::core::Lack;
 use edge_site::referee::Intent;
@@ -92,7 +92,7 @@ impl Membership {
     /// the log when its address has changed.
     pub(super) async fn announce_moves(self: Arc<Self>) {
         loop {
-            door::tick::after(ADDRESS_POLL_S).await;
+            base::tick::after(ADDRESS_POLL_S).await;
             if let Some(links) = self.lanes.get() {
                 self.announce(&links);
                 self.record_move(links.listen_addr()).await;

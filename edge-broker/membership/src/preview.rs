@@ -4,7 +4,7 @@
 
 use std::ops::Bound;
 
-use door::background;
+use base::background;
 use edge_site::OnDamage;
 use host::failure::Failure;
 use peers::MESSAGE_BYTES_MAX;

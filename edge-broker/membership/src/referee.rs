@@ -11,8 +11,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use base::background;
 use cloud_sync::{CentralConfig, CentralReferee};
-use door::background;
 use edge_site::referee::{Line, RefereeRequest};
 use peers::{Identity, Key, RequestError};
 

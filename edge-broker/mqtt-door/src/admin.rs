@@ -17,9 +17,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::{background, within};
 use bytes::Bytes;
 use door::departures::Departure;
-use door::{Pattern, background, filter_matches, stands_for, within};
+use door::{Pattern, filter_matches, stands_for};
 use edge_site::{LossCause, TopicError};
 
 pub use self::import::{StoredMessage, TakenOver};
@@ -210,7 +211,7 @@ impl Broker {
             let topics = page.found.into_iter().map(|(topic, _)| topic);
             // Clear the whole page concurrently, so that the writes are batched.
             let clearing: Vec<_> = topics
-                .map(|topic| door::spawn(clear(hub.clone(), topic)))
+                .map(|topic| base::spawn(clear(hub.clone(), topic)))
                 .collect();
             for one in clearing {
                 one.await?;
@@ -271,7 +272,7 @@ impl Broker {
             if let Some(will) = will {
                 let hub = hub.clone();
                 let work = async move { publish::send_will(&hub, will, &client_id).await };
-                door::spawn(work).detach();
+                base::spawn(work).detach();
             }
         }
         concerned

@@ -22,8 +22,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::{lock, within};
 use bytes::Bytes;
-use door::{lock, within};
 use edge_site::state::{ClientChange, DeliveryChange, SessionMove};
 use edge_site::{AckLevel, AppendRequest, Change};
 
@@ -65,7 +65,7 @@ fn handle_moves(hub: &Arc<Hub>, moves: BTreeMap<String, SessionMove>) {
             (_, Some(_)) => {}
             (SessionMove::Given, _) if was_awaited => {}
             (SessionMove::Wanted { by, ends }, _) => {
-                door::spawn(close_and_hand_over(hub.clone(), client_id, by, ends)).detach();
+                base::spawn(close_and_hand_over(hub.clone(), client_id, by, ends)).detach();
             }
             _ => hub.sessions.claims.invalidate(&client_id),
         }
@@ -139,7 +139,7 @@ pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
                 hub.wills.forget(&client_id);
             }
         };
-        door::spawn(send).detach();
+        base::spawn(send).detach();
     }
 }
 
@@ -237,7 +237,7 @@ pub(crate) async fn await_epochs(hub: Arc<Hub>) {
         .await
         .unwrap_or_default()
     {
-        door::tick::next().await;
+        base::tick::next().await;
     }
     hub.sessions.claims.note_epochs();
 }
@@ -265,14 +265,14 @@ pub(crate) fn detect_failed_gateways(hub: &Arc<Hub>, detector: &mut FailureDetec
     if detector.changed_index.replace(members.changed_index) != Some(members.changed_index) {
         detector.gateways.clear();
         // 0 stands for the gateways that have left the site.
-        door::spawn(take_over_from(hub.clone(), 0)).detach();
+        base::spawn(take_over_from(hub.clone(), 0)).detach();
     }
     let will_after_s = hub.config.get().mqtt.will_after_s;
     for gateway in members.list.keys().copied().filter(|id| *id != own_id) {
         let silent_ms = hub.site.silent_for(gateway).as_millis() as u64;
         let absence = detector.gateways.entry(gateway).or_default();
         if absence.handle_check(hub.monitor.now_ms(), silent_ms, will_after_s) {
-            door::spawn(take_over_from(hub.clone(), gateway)).detach();
+            base::spawn(take_over_from(hub.clone(), gateway)).detach();
         }
     }
 }

@@ -9,8 +9,8 @@ mod realms;
 
 use std::sync::Arc;
 
+use base::pki::TlsVersion;
 use door::accounts::Accounts;
-use door::pki::TlsVersion;
 use door::{Anonymous, ClientCertificate, ClientIdentity};
 use routes::RouteConfig;
 

@@ -41,9 +41,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use base::wall_ms;
 use bytes::BytesMut;
 use door::accounts::QuotaLease;
-use door::wall_ms;
 use edge_site::{AppendRequest, Held, LossCause, Pressure, Ticket, TryAppendError, Urgency};
 use smol::io::{AsyncRead, AsyncWrite};
 

@@ -79,7 +79,7 @@ impl DiskState {
         let mut nothing = AppendRequest::records(Vec::new(), AckLevel::Memory);
         nothing.relaxed = true;
         let ticket = self.site.try_append(nothing).ok()?;
-        let outcome = door::within(PROBE_TIMEOUT, ticket).await?;
+        let outcome = base::within(PROBE_TIMEOUT, ticket).await?;
         Some(outcome.is_err_and(|refused| refused.is_from_disk()))
     }
 

@@ -24,7 +24,7 @@
 use std::sync::Arc;
 use std::task::{Wake, Waker};
 
-use door::Live;
+use base::Live;
 use door::accounts::Accounts;
 use edge_site::{AckLevel, AppendRequest, Gauge, Site, Ticket, TryAppendError, Urgency};
 use history::History;
@@ -200,7 +200,7 @@ impl Hub {
         urgency: Urgency,
     ) -> Result<Ticket, TryAppendError> {
         let ticket = self.site.try_append_deferred(request, urgency);
-        door::wake_after_turn(&self.submit);
+        base::wake_after_turn(&self.submit);
         ticket
     }
 
@@ -218,7 +218,7 @@ impl Hub {
         read: impl Future<Output = T> + Send + 'static,
     ) -> smol::Task<T> {
         let turns = self.read_turns.clone();
-        door::background::spawn(async move {
+        base::background::spawn(async move {
             let _turn = turns.acquire().await;
             read.await
         })
@@ -230,7 +230,7 @@ impl Hub {
         name: &'static str,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> smol::Task<()> {
-        door::spawn(self.site.vital(name, work))
+        base::spawn(self.site.vital(name, work))
     }
 
     /// Returns the current statistics, except those of sockets that have not sent CONNECT.

@@ -55,8 +55,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base::{background, lock, within};
 use bytes::Bytes;
-use door::{Listeners, background, lock, within};
+use door::Listeners;
 use edge_site::{Refused, Site, TopicError};
 use smol::Task;
 use smol::channel::{Receiver, Sender};
@@ -172,7 +173,7 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     hub.spool.note_logged(hub.spool.committed().await);
     let awaiting_retained = hub.sessions.load(committed).await;
     hub.wills.load(false).await;
-    let spool_dispatched = Arc::new(door::Signal::default());
+    let spool_dispatched = Arc::new(base::Signal::default());
     let dispatcher = delivery::dispatcher::run(hub.clone(), frames, spool_dispatched.clone());
     let dispatcher = hub.spawn("dispatcher", dispatcher);
     hub.retained.load(committed, awaiting_retained).await;
@@ -258,13 +259,13 @@ async fn create_topics(hub: &Arc<Hub>, before: Arc<Routes>) {
     let hub = hub.clone();
     let created = async move {
         if is_shared {
-            door::spawn(cluster::create_topics(hub.clone())).detach();
+            base::spawn(cluster::create_topics(hub.clone())).detach();
         }
         prepare_topics(hub, is_shared.then_some(before)).await;
     };
     match is_shared {
         // Only a leader makes topics, and the door does not wait for one.
-        true => door::spawn(created).detach(),
+        true => base::spawn(created).detach(),
         false => created.await,
     }
 }
@@ -299,7 +300,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
             let (now_ms, stats) = (hub.monitor.now_ms(), hub.stats());
             hub.sys.refresh(now_ms, &stats, &hub.subscriptions);
         }
-        door::tick::next().await;
+        base::tick::next().await;
         let version_now = accounts.version();
         if version_now != version {
             version = version_now;
@@ -315,7 +316,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         let mut wills = hub.wills.take_due(&hub.sessions);
         wills.extend(hub.sessions.tick());
         for (client_id, will) in wills {
-            door::spawn(send_due_will(hub.clone(), client_id, will)).detach();
+            base::spawn(send_due_will(hub.clone(), client_id, will)).detach();
         }
         cluster::send_deferred_wills(&hub);
         publish::discarded::correct_subscribers(&hub);

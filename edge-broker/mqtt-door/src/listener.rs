@@ -22,13 +22,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::within;
 use bytes::{Bytes, BytesMut};
 use door::accounts::{Access, Identity, Login};
 use door::departures::Departure;
 use door::rights::{Realm, Rights};
 use door::{
     AddressPermit, Anonymous, Layers, Listener, PendingPermit, Refused, Socket, Stream, linger,
-    within,
 };
 use edge_site::Memory;
 use smol::channel::Sender;
@@ -83,7 +83,7 @@ pub(crate) async fn accept(
                 listener.clone(),
                 permit,
             ));
-            door::spawn(serve(address, greeting, held)).detach();
+            base::spawn(serve(address, greeting, held)).detach();
         }
     };
     match socket {

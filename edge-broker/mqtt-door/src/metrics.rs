@@ -6,8 +6,8 @@ mod monitor;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use base::lock;
 use door::counters::Counter;
-use door::lock;
 use edge_site::Durations;
 
 pub use self::ack_times::AckTimes;

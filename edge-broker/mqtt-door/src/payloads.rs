@@ -13,8 +13,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::{Gauge, Held};
 
 use crate::message::Delivery;

@@ -18,8 +18,8 @@ mod table;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use base::{lock, wall_ms};
 use bytes::Bytes;
-use door::{lock, wall_ms};
 use smol::channel::{Receiver, Sender};
 
 pub use self::message::OfflineReason;

@@ -17,9 +17,9 @@ pub(crate) mod without_disk;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::{wall_ms, within};
 use bytes::Bytes;
 use door::rights::{Action, Resource};
-use door::{wall_ms, within};
 use edge_site::core::FRAME_BYTES_MAX;
 use edge_site::{
     AckLevel, AppendRequest, Appended, Change, Items, LossCause, Refused, Ticket, Topic, TopicError,

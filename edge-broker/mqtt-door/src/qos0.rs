@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base::{lock, wall_ms};
 use bytes::Bytes;
-use door::{lock, wall_ms};
 use edge_site::Site;
 use smol::channel::{Receiver, Sender};
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use door::{BindError, Endpoint, ListenerPlan, lock};
+use base::lock;
+use door::{BindError, Endpoint, ListenerPlan};
 use routes::Routes;
 use smol::future::Boxed;
 

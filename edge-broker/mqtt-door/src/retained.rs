@@ -31,8 +31,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::headers::PRESENCE;
 use edge_site::{
     CommittedFrame, Held, RETAINED, ReadError, RecordBatch, Site, Topic, TopicError, TopicPartition,

@@ -8,8 +8,8 @@ mod losses;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use base::{Live, lock};
 use bytes::Bytes;
-use door::{Live, lock};
 use edge_site::{AckLevel, Site, Topic, TopicError, TopicPartition};
 use kafka_wire::partition_for_key;
 use routes::{Decision, Fallback, RouteHistory, Routes};

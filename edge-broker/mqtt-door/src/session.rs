@@ -32,8 +32,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::state::{ClientChange, DeliveryChange};
 use edge_site::{Held, LossCause, Refused, Site};
 use smol::channel::Sender;
@@ -312,7 +312,7 @@ impl SessionStore {
     /// Records in the log that a session is over, before its client is told that it has a new one.
     async fn store_end(&self, client_id: &Bytes) {
         let stored = self.commit_changes(vec![(string(client_id), vec![ClientChange::Ended])]);
-        let stored = door::within(END_TIMEOUT, stored).await;
+        let stored = base::within(END_TIMEOUT, stored).await;
         if !matches!(stored, Some(Ok(_))) && self.monitor.should_log(client_id, "session end") {
             let why = stored.and_then(Result::err).unwrap_or(Refused::Unknown);
             let name = name(client_id);

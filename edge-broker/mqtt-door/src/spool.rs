@@ -20,7 +20,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use door::lock;
+use base::lock;
 use edge_site::{Held, ReadError, Site, SpooledProposal};
 
 use crate::position::spooled_ranges::SpooledRanges;

@@ -19,8 +19,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use base::background;
 use bytes::Bytes;
-use door::background;
 use quinn::Connection;
 use smol::Task;
 use smol::channel::{Receiver, Sender, bounded};
@@ -113,7 +113,7 @@ struct Shared {
 
 impl Shared {
     fn revision(&self) -> MutexGuard<'_, Revision> {
-        door::lock(&self.revision)
+        base::lock(&self.revision)
     }
 }
 
@@ -342,7 +342,7 @@ impl Members {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<u64, PeerTask>> {
-        door::lock(&self.0)
+        base::lock(&self.0)
     }
 }
 

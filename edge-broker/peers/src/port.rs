@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use door::{background, within};
+use base::{background, within};
 use quinn::crypto::rustls::HandshakeData;
 use quinn::{
     AsyncUdpSocket, ClientConfig, Connection, ConnectionError, Endpoint, EndpointConfig, Incoming,
@@ -280,8 +280,8 @@ pub(crate) fn raise_receive_window(connection: &Connection) {
 
 async fn resolve(address: String) -> Result<Vec<SocketAddr>, RequestError> {
     let resolved = background::unblock(move || {
-        let (host, port) = door::parse_address(&address)?;
-        let found = door::resolve(&host, port);
+        let (host, port) = base::parse_address(&address)?;
+        let found = base::resolve(&host, port);
         found.map_err(|error| format!("no address is known for {host}: {error}"))
     });
     resolved.await.map_err(RequestError::Address)

@@ -143,7 +143,7 @@ impl Queue {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        door::lock(&self.state)
+        base::lock(&self.state)
     }
 }
 

@@ -15,8 +15,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base::background;
 use bytes::Bytes;
-use door::background;
 use edge_site::referee::{Line, RefereeRequest};
 use smol::Task;
 
@@ -104,7 +104,7 @@ impl fmt::Debug for Referee {
 /// Handles one request, blocking on the disk. The lock serialises all requests.
 fn answer(lines: &Mutex<Lines>, from: SocketAddr, request: &[u8]) -> Bytes {
     let answer: Answer = match postcard::from_bytes::<Request>(request) {
-        Ok((site_id, change)) => door::lock(lines).ask(site_id, change),
+        Ok((site_id, change)) => base::lock(lines).ask(site_id, change),
         Err(error) => Err(format!("the request is not understood: {error}")),
     };
     if let Err(why) = &answer {

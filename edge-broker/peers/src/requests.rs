@@ -10,9 +10,9 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use base::within;
 use bytes::Bytes;
 use door::limits::Allowance;
-use door::within;
 use quinn::Connection;
 use smol::future::Boxed;
 use smol::lock::Semaphore;
@@ -133,7 +133,7 @@ impl RequestHandler {
 
     fn is_within_rate(&self, from: SocketAddr) -> bool {
         let now_ms = self.began.elapsed().as_millis() as u64;
-        door::lock(&self.arrivals).take(now_ms, from.ip())
+        base::lock(&self.arrivals).take(now_ms, from.ip())
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use door::ciphers::{default_provider, has_aes};
+use base::ciphers::{default_provider, has_aes};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{AlwaysResolvesClientRawPublicKeys, Resumption};

@@ -40,7 +40,7 @@ pub fn is_output_topic(name: &[u8]) -> bool {
 /// `#`, a leading `$`, and those for which clients close their connection.
 pub fn as_output_topic(text: Cow<'_, str>) -> Cow<'_, str> {
     let is_invalid = |(at, letter): (usize, char)| {
-        matches!((at, letter), (_, '+' | '#') | (0, '$')) || door::is_refused_in_mqtt(letter)
+        matches!((at, letter), (_, '+' | '#') | (0, '$')) || base::is_refused_in_mqtt(letter)
     };
     if !text.char_indices().any(is_invalid) {
         return text;

@@ -9,7 +9,7 @@ mod piece;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::{Correction, LogPosition, Now, ReadError, Site, Topic, corrected_ms};
 use history::History;
 use routes::Routes;

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 
-use door::lock;
+use base::lock;
 use edge_site::{Held, LogPosition, ReadError, TopicId};
 use history::{Filter, History, Update, Updates};
 use kafka_wire::Bytes;

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::{background, lock, wall_ms};
+use base::{background, lock, wall_ms};
 use edge_site::Awaiting;
 use edge_site::{ReadError, Site, TopicError};
 use history::History;

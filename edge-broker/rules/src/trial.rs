@@ -116,7 +116,7 @@ impl Context<'_> {
                 trial.take(&mut engine, scope.samples);
                 progress((100 - left(&source.next) * 100 / total) as u64);
             }
-            engine.advance_trial(door::wall_ms());
+            engine.advance_trial(base::wall_ms());
             engine.handle_end();
             trial.take(&mut engine, scope.samples);
         }

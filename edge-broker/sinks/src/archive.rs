@@ -29,7 +29,7 @@ mod writer;
 
 use std::sync::Arc;
 
-use door::background::BoxFuture;
+use base::background::BoxFuture;
 use uplink::resend::Resender;
 use uplink::{Client, Guarantee, Kind, Shell, UplinkStatus};
 

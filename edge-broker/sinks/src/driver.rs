@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use alarm_codes::AlarmCode;
-use door::background::BoxFuture;
-use door::{lock, within};
+use base::background::BoxFuture;
+use base::{lock, within};
 use edge_site::{CommittedPlans, Cursor, CursorKind, CursorWatch, LossCause, Site};
 use host::table::counted;
 use routes::RoutesNow;

@@ -19,8 +19,8 @@ mod server;
 use std::sync::{Arc, Mutex};
 
 use alarm_codes::AlarmCode;
-use door::background::{self, BoxFuture};
-use door::lock;
+use base::background::{self, BoxFuture};
+use base::lock;
 use edge_site::{CursorKind, LossCause, TopicPartition};
 use host::table::counted;
 use smol::future::zip;

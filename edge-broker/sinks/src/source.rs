@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::{
     Correction, OnDamage, RecordBatch, Site, Topic, TopicPartition, Unpacked, corrected_ms,
 };

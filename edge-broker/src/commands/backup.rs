@@ -16,7 +16,7 @@ use backup::{
     BackupRequest, Configuration, Named, Order, Origin, Output, RestoreAs, Restored, Summary,
     Target,
 };
-use door::{Syntax, escape_as};
+use base::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
 use host::machine;
 
@@ -100,7 +100,7 @@ fn is_stdio(file: &Path) -> bool {
 fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
     if !is_stdio(file) {
         let opened = File::open(file).map_err(|error| {
-            let (why, file) = (door::why_unreadable(&error), file.display());
+            let (why, file) = (base::why_unreadable(&error), file.display());
             Failure::io(format!("the backup cannot be read, {why}: {file}"))
                 .fix("name a file that edge-broker backup has written, and that you may read")
         })?;

@@ -52,7 +52,7 @@ fn letters_text(about: &AboutLetters) -> String {
     if letters.unseen == 0 {
         return "no record that central refused is new\n".to_owned();
     }
-    let newest = letters.newest.as_deref().map(door::escape);
+    let newest = letters.newest.as_deref().map(base::escape);
     let newest = newest.map_or_else(String::new, |text| format!("newest  {text}\n"));
     let next = match about.seen {
         true => "noted as seen: status names only new ones from now on\n",

@@ -65,7 +65,7 @@ fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
     let made = make_server(args, &listeners.all_settings())?;
     let mut serves_old = false;
     for file in listeners.config.iter().flat_map(Config::files_left_behind) {
-        tell(&format!("warning: {}\n", door::escape(&file.to_string())));
+        tell(&format!("warning: {}\n", base::escape(&file.to_string())));
         serves_old |= is_same_file(&file.copy, &made.cert_file);
     }
     args.common.answer(&made, |made| match serves_old {
@@ -83,7 +83,7 @@ pub(super) fn make_server(args: &CertificateArgs, settings: &[Setting]) -> Resul
     let folder = Folder::open(&args.common, args.out.as_deref())?;
     let authority = Authority::open_or_make(&folder, Kind::of(args.rsa))?;
     let previous = folder.certificate("server.crt").unwrap_or_default();
-    let previous = previous.map_or(Vec::new(), |certificate| door::host_names(&certificate));
+    let previous = previous.map_or(Vec::new(), |certificate| base::host_names(&certificate));
     let mut names = Vec::new();
     // A renewal keeps the names of the previous certificate.
     for name in hosts::all(settings)
@@ -200,11 +200,11 @@ fn comment(text: &str) -> String {
 }
 
 fn shown(path: &Path) -> String {
-    door::escape(&path.to_string_lossy()).into_owned()
+    base::escape(&path.to_string_lossy()).into_owned()
 }
 
 fn as_toml(path: &Path) -> String {
-    door::toml_string(&path.to_string_lossy())
+    base::toml_string(&path.to_string_lossy())
 }
 
 #[cfg(test)]

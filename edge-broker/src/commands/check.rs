@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use admin::api::path;
 use admin::check::{CheckRequest, Checked, Outcome, check, choose};
 use admin::client::Gateway;
-use door::escape;
+use base::escape;
 use host::failure::{Exit, Failure};
 use host::table::counted;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use door::escape;
+use base::escape;
 use host::failure::{Exit, Failure};
 
 use super::{print, print_json, tell};

@@ -90,7 +90,7 @@ fn print_gateway_note(common: &Common) -> Result<bool, Failure> {
     }
     let members = common.gateway()?.get::<Report>(path::STATUS)?.members;
     if let Some(own) = members.iter().find(|it| it.is_self && members.len() > 1) {
-        let name = door::escape(&own.name);
+        let name = base::escape(&own.name);
         tell(&format!(
             "note: these are the clients of {name}; each gateway lists its own\n"
         ));
@@ -186,7 +186,7 @@ fn gone_table(clients: &[Gone]) -> Table<'_, Gone> {
                 1 => String::new(),
                 count => format!(" {} times", show_count(count)),
             };
-            format!("{event}{times}: {}", door::escape(&one.reason))
+            format!("{event}{times}: {}", base::escape(&one.reason))
         })
 }
 

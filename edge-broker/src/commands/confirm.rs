@@ -25,7 +25,7 @@ pub fn confirm(question: &str) -> Result<bool, Failure> {
 pub fn ask(question: &str, default: &str) -> Result<Option<String>, Failure> {
     let io_failure = |error| Failure::io(format!("cannot ask: {error}"));
     let mut terminal = std::io::stderr();
-    write!(terminal, "{} [{default}] ", door::escape(question)).map_err(io_failure)?;
+    write!(terminal, "{} [{default}] ", base::escape(question)).map_err(io_failure)?;
     terminal.flush().map_err(io_failure)?;
     let mut answer = String::new();
     std::io::stdin()

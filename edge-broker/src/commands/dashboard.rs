@@ -79,8 +79,8 @@ fn links(ticket: &Ticket, address: SocketAddr, machine: &str, user: Option<&str>
         link: ticket.link(&format!("{scheme}://localhost:{port}")),
         ssh: format!(
             "ssh -N -L {} {}",
-            door::shell_word(format!("{port}:{inside}")),
-            door::shell_word(format!("{user}{machine}"))
+            settings::shell_word(format!("{port}:{inside}")),
+            settings::shell_word(format!("{user}{machine}"))
         ),
         network_link: needs_tls.then(|| ticket.link(&format!("https://{outside}"))),
         needs_tunnel,

@@ -17,7 +17,7 @@ use admin::api::path;
 use admin::client::Lines;
 use admin::messages::Message;
 use admin::messages::export::{ExportRequest, News, chunks};
-use door::{Syntax, escape, escape_as};
+use base::{Syntax, escape, escape_as};
 use edge_site::Site;
 use formats::csv;
 use history::History;
@@ -62,7 +62,7 @@ fn request(args: &ExportArgs) -> Result<ExportRequest, Failure> {
     if args.bom && args.format != FileFormat::Csv {
         return Err(Failure::usage("--bom is only for CSV").fix("add --format csv"));
     }
-    let now_ms = door::wall_ms();
+    let now_ms = base::wall_ms();
     let time = |flag, text: Option<&str>| text.map(|it| times::flag(flag, it, now_ms)).transpose();
     let query = ExportRequest {
         topic,

@@ -55,7 +55,7 @@ impl Format {
     pub fn escaped(&self, line: &Line) -> String {
         let shown = |piece: &Piece| match piece {
             Piece::Text(text) => text.clone(),
-            Piece::Field(field) => door::escape(&String::from_utf8_lossy(&field(line))).into(),
+            Piece::Field(field) => base::escape(&String::from_utf8_lossy(&field(line))).into(),
         };
         self.0.iter().map(shown).collect()
     }

@@ -74,7 +74,7 @@ fn replaced_rights_note(before: &[GroupInfo], group: &GroupInfo) -> String {
 
 /// Describes the result of `group remove`. `stays` means that the group is still listed afterwards.
 fn removed(group: &GroupInfo, stays: bool) -> String {
-    let (name, word) = (&group.name, door::shell_word(&group.name));
+    let (name, word) = (&group.name, settings::shell_word(&group.name));
     match group.users.as_slice() {
         _ if group.has_only_quota => format!("removed the quota of {name}\n"),
         _ if stays && (name == DEFAULT || name == ANONYMOUS) => format!(

@@ -16,7 +16,7 @@ pub fn configured(settings: &[Setting]) -> Vec<String> {
     let values = advertised.map(|it| &it.value).chain(listed);
     let mut hosts = Vec::new();
     for text in values.filter_map(Value::as_str) {
-        let host = door::parse_address(text).map_or_else(|_| text.to_owned(), |(host, _)| host);
+        let host = base::parse_address(text).map_or_else(|_| text.to_owned(), |(host, _)| host);
         let host = host.trim_matches(['[', ']', '.']).to_ascii_lowercase();
         if is_valid(&host) && !host.contains('*') {
             hosts.push(host);
@@ -28,7 +28,7 @@ pub fn configured(settings: &[Setting]) -> Vec<String> {
 /// The first configured host that another machine can use.
 pub fn first_public(settings: &[Setting]) -> Option<String> {
     let mut hosts = configured(settings).into_iter();
-    hosts.find(|host| !door::is_loopback(host))
+    hosts.find(|host| !base::is_loopback(host))
 }
 
 /// The machine's own names and addresses and the configured ones, the most useful first.

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{self, Path};
 use std::process::ExitCode;
 
-use door::escape;
+use base::escape;
 use host::failure::Failure;
 
 use super::{take_over, tell};
@@ -88,7 +88,7 @@ fn save(password: &Password) -> Result<(), Failure> {
             let message = format!("cannot save the password of a bridge as {name}: {error}");
             return Err(Failure::io(message).fix(other_folder));
         }
-        Err(_) if door::read_secret(&name).is_ok_and(|found| found == text) => {}
+        Err(_) if base::read_secret(&name).is_ok_and(|found| found == text) => {}
         Err(_) => {
             let message = format!("{name} exists, and is not a private file with this password");
             let failure = Failure::io(message).fix("remove it and import again");

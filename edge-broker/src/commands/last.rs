@@ -4,7 +4,7 @@ use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
 use admin::api::{ByName, path};
-use door::{Syntax, escape, escape_as};
+use base::{Syntax, escape, escape_as};
 use host::failure::Failure;
 use serde::Deserialize;
 

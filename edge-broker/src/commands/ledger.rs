@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use admin::api::path;
 use admin::report::{Ledger, LedgerEntry, Report};
 use alarm_codes::AlarmCode;
-use door::escape;
+use base::escape;
 use edge_site::LossCause;
 use host::failure::Failure;
 use host::nearest::nearest;
@@ -39,7 +39,7 @@ struct Selection<'a> {
 
 /// Prints the ledger.
 pub fn run(args: &LedgerArgs) -> Result<ExitCode, Failure> {
-    let since = |text| times::flag("--since", text, door::wall_ms());
+    let since = |text| times::flag("--since", text, base::wall_ms());
     let topic = args.common.topic(args.topic.as_deref())?;
     let selection = Selection {
         topic: topic.as_deref(),

@@ -52,7 +52,7 @@ use std::time::Duration;
 use admin::api::{Named, TopicInfo, path};
 use admin::client::Gateway;
 use admin::report::Report;
-use door::{Syntax, escape_as};
+use base::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
 use host::machine::is_image;
 use serde::Serialize;
@@ -70,7 +70,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Prints a command's output. If the pipe is closed (`| head`), the command ends quietly.
 ///
 /// All control characters except line feeds are escaped here. Callers must first pass text from a
-/// client or a file through [`door::escape`] or a table, so that it cannot start a new line.
+/// client or a file through [`base::escape`] or a table, so that it cannot start a new line.
 fn print(text: &str) -> Result<ExitCode, Failure> {
     match write_out(&escape_as(text, Syntax::Page)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
@@ -191,7 +191,7 @@ impl Common {
             let text = format!(
                 "going on with the data folder {folder}; see edge-broker check-config{file}"
             );
-            tell(&format!("warning: {mistake}\n  {}\n", door::escape(&text)));
+            tell(&format!("warning: {mistake}\n  {}\n", base::escape(&text)));
         });
         Some(folder)
     }
@@ -243,7 +243,7 @@ impl Common {
         };
         let topic = mqtt.to_owned();
         let found: TopicInfo = self.gateway()?.ask(path::DESCRIBE, &Named { topic })?;
-        let (mqtt, topic) = (door::escape(mqtt), found.name);
+        let (mqtt, topic) = (base::escape(mqtt), found.name);
         tell(&format!(
             "note: showing all of the topic {topic}, which stores {mqtt}\n"
         ));

@@ -4,7 +4,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use door::lock;
+use base::lock;
 use host::units::show_bytes;
 use indicatif::{ProgressBar, ProgressStyle};
 

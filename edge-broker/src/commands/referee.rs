@@ -68,7 +68,7 @@ fn print_banner(facts: &RefereeInfo, folder: &Path) {
 
 fn listen(text: &str) -> Result<SocketAddr, Failure> {
     let found = units::parse_address(text).and_then(|(host, port)| {
-        let found = door::resolve(&host, port).map_err(|error| error.to_string())?;
+        let found = base::resolve(&host, port).map_err(|error| error.to_string())?;
         found.into_iter().next().ok_or("no such address".into())
     });
     found.map_err(|what| {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use admin::api::{ConfigState, KeyChange, Outcome, ReloadRequest, Reloaded, path};
-use door::escape;
+use base::escape;
 use host::failure::{Exit, Failure};
 use host::table::Table;
 use host::units::show_age;

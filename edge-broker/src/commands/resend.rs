@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use admin::api::{REPEATED_MAX, ResendMode, ResendRequest, Resent, path};
-use door::escape;
+use base::escape;
 use host::failure::{Exit, Failure};
 use host::table::counted;
 use host::times;
@@ -21,7 +21,7 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
         (args.abandoned, ResendMode::Abandoned),
         (args.since.is_some(), ResendMode::Since),
     ];
-    let time = |text| times::flag("--since", text, door::wall_ms());
+    let time = |text| times::flag("--since", text, base::wall_ms());
     let request = ResendRequest {
         uplink: args.name.clone(),
         mode: modes

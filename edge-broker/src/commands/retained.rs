@@ -25,7 +25,7 @@ pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
     }
     let none = "no retained messages";
     show(&args.common, path::RETAINED, &request, none, |found| {
-        render(found, door::wall_ms())
+        render(found, base::wall_ms())
     })
 }
 

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use admin::api::{ByName, Forgotten, path};
 use admin::report::{Report, Rule};
 use admin::rule_trial::{TrialLine, TrialRequest};
-use door::escape;
+use base::escape;
 use host::failure::{Exit, Failure};
 use host::table::{Table, counted};
 use host::times;
@@ -108,7 +108,7 @@ async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure>
     let request = TrialRequest {
         name: args.name.clone(),
         scope: TrialScope {
-            since_ms: times::flag("--since", &args.since, door::wall_ms())?,
+            since_ms: times::flag("--since", &args.since, base::wall_ms())?,
             samples: args.count,
             time_zone: rule.is_some().then_some(config.site.time_zone),
         },

@@ -163,7 +163,7 @@ impl Screen {
             JoinStep::Copied { bytes, bytes_total } => {
                 tell(&self.copied(*bytes, *bytes_total).unwrap_or_default());
             }
-            step => tell(&door::escape_as(&(told(step) + "\n"), door::Syntax::Page)),
+            step => tell(&base::escape_as(&(told(step) + "\n"), base::Syntax::Page)),
         }
         Ok(())
     }

@@ -142,7 +142,7 @@ fn lines(report: &Report, is_verbose: bool) -> Vec<(&'static str, String)> {
         false => {
             lines.extend(report.forward.iter().map(|it| ("forward", forward(it))));
             let notes = report.uplinks.iter().flat_map(|it| &it.notes);
-            lines.extend(notes.map(|note| ("", door::escape(note).into_owned())));
+            lines.extend(notes.map(|note| ("", base::escape(note).into_owned())));
         }
     }
     lines.extend(
@@ -234,7 +234,7 @@ fn throttled(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
 fn serial(report: &Report) -> Option<String> {
     let lines = report.serial_lines.iter().map(|line| {
         let state = if line.up { "up" } else { "DOWN" };
-        format!("{} {state}", door::escape(&line.path))
+        format!("{} {state}", base::escape(&line.path))
     });
     lines.reduce(|all, next| format!("{all}   {next}"))
 }
@@ -307,13 +307,13 @@ fn rule(rule: &Rule) -> Vec<(&'static str, String)> {
 /// The lines of one uplink among several.
 fn uplink(uplink: &Uplink) -> Vec<(&'static str, String)> {
     let (state, servers) = (super::uplink::state(uplink), uplink.addresses.join(", "));
-    let head = format!("{}   {state}   {}", uplink.name, door::escape(&servers));
+    let head = format!("{}   {state}   {}", uplink.name, base::escape(&servers));
     let behind = || format!("backlog {}", show_count(uplink.waiting));
     let progress = uplink.forward.as_ref().map_or_else(behind, forward);
     let mut lines = vec![("uplink", head.trim_end().to_owned()), ("", progress)];
     lines.extend(uplink.link.iter().map(|it| ("", link(it))));
     let notes = uplink.notes.iter();
-    let notes = notes.flat_map(|note| wrap(&door::escape(note), WIDTH - VERDICT_INDENT));
+    let notes = notes.flat_map(|note| wrap(&base::escape(note), WIDTH - VERDICT_INDENT));
     lines.extend(notes.map(|line| ("", line)));
     lines
 }

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use admin::api::path;
 use admin::record::{Blob, Line, Streamed, hex};
 use admin::tail::{Query, Start};
-use door::{Syntax, escape, escape_as};
+use base::{Syntax, escape, escape_as};
 use formats::csv;
 use host::failure::Failure;
 use host::times;
@@ -103,7 +103,7 @@ fn start(args: &TailArgs) -> Result<Start, Failure> {
         return Ok(Start::Beginning);
     }
     if let Some(since) = &args.since {
-        return times::flag("--since", since, door::wall_ms()).map(Start::Timestamp);
+        return times::flag("--since", since, base::wall_ms()).map(Start::Timestamp);
     }
     Ok(match (args.offset, args.count) {
         (Some(back), _) if back < 0 => Start::Back(back.saturating_neg()),

@@ -39,7 +39,7 @@ pub fn run(args: &MosquittoDbArgs) -> Result<ExitCode, Failure> {
     }
     let gateway = args.common.gateway()?;
     let mut summary = Summary::default();
-    let stored = import::stored(&database, door::wall_ms() / 1000, &mut summary);
+    let stored = import::stored(&database, base::wall_ms() / 1000, &mut summary);
     take_over(&gateway, stored, &mut summary)?;
     args.common.answer(&summary, Summary::text)
 }

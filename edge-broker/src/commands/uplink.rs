@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use admin::api::{ByName, Flushed, Forgotten, SkipRequest, Skipped, path};
 use admin::check::choose;
 use admin::report::{Report, Uplink};
-use door::escape;
+use base::escape;
 use host::failure::{Exit, Failure};
 use host::signals::{Request, Signals};
 use host::table::{Table, cell, counted};

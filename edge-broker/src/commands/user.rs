@@ -10,10 +10,10 @@ use admin::api::{
 use door::accounts::{ANONYMOUS, DEFAULT};
 use door::quota::{Limit, Quota};
 use door::rights::Rules;
-use door::shell_word;
 use host::failure::Failure;
 use host::table::{Table, counted};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use settings::shell_word;
 
 use crate::cli::{AddUserArgs, Common, SetUserArgs, UserCommand};
 use crate::config::invisible_in_password;
@@ -169,7 +169,7 @@ fn password(file: Option<&str>) -> Result<Password, Failure> {
     let text = match file {
         None => return Ok(Password::Draw),
         Some("-") => read_stdin().map_err(|error| failed(error.to_string()))?,
-        Some(file) => door::read_secret(file).map_err(failed)?,
+        Some(file) => base::read_secret(file).map_err(failed)?,
     };
     let text = text.trim_end_matches(['\n', '\r']);
     if let Some(what) = invisible_in_password(text) {
@@ -187,7 +187,7 @@ fn read_stdin() -> io::Result<String> {
     let mut input = io::stdin().lock();
     let mut text = String::new();
     if !input.is_terminal() {
-        door::text_reader(input).read_to_string(&mut text)?;
+        base::text_reader(input).read_to_string(&mut text)?;
         return Ok(text);
     }
     let before = tcgetattr(&input)?;

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 
 use admin::api::path;
 use admin::verify::{Verification, Verifier, VerifyLine, VerifyRequest};
+use base::escape;
 use cloud_sync::verify::Progress;
-use door::escape;
 use host::failure::{Exit, Failure};
 use host::table::counted;
 use host::times;
@@ -24,7 +24,7 @@ pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
     let request = VerifyRequest {
         topic: args.common.topic(args.topic.as_deref())?,
         uplink: args.uplink.clone(),
-        since_ms: times::flag("--since", &args.since, door::wall_ms())?,
+        since_ms: times::flag("--since", &args.since, base::wall_ms())?,
     };
     let display = Display::new();
     let done = match args.adopt {

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use door::{Syntax, escape_as};
+use base::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
 use serde::Serialize;
 

@@ -6,7 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use door::{parse_address, resolve};
+use base::{parse_address, resolve};
 use edge_site::AckLevel;
 use host::machine::Medium;
 use mqtt_door::{ListenerConfig, StartError};

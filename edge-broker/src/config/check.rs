@@ -9,7 +9,7 @@ mod slips;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use door::escape;
+use base::escape;
 use host::nearest::nearest;
 use serde::{Deserialize, Serialize};
 use settings::{Key, Kind};

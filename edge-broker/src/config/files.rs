@@ -7,7 +7,8 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 
-use door::{TlsFiles, wall_ms};
+use base::wall_ms;
+use door::TlsFiles;
 use host::units::show_day;
 use toml::Value;
 
@@ -70,7 +71,7 @@ impl Config {
         // The password files of `[mqtt]` list users instead.
         named.retain(|(key, _)| key.ends_with("password_file") && !key.starts_with("mqtt."));
         let warning = |(key, path): (String, &str)| {
-            let text = door::read_secret(path).ok()?;
+            let text = base::read_secret(path).ok()?;
             let what = super::invisible_in_password(text.trim_end_matches(['\n', '\r']))?;
             Some(format!("{key}: {what}; if that is a mistake, edit {path}"))
         };

@@ -101,7 +101,7 @@ impl Source {
         let Some(path) = self.path() else {
             return Some(String::new());
         };
-        let bytes = door::read_text(path).ok()?;
+        let bytes = base::read_text(path).ok()?;
         Some(String::from_utf8_lossy(&bytes).replace(['\0', '\u{fffd}'], ""))
     }
 
@@ -120,7 +120,7 @@ impl Source {
             let text = format!("configuration cannot be read: {}: {cause}", path.display());
             Failure::new(Exit::CONFIG, text).fix(fix)
         };
-        let bytes = door::read_text(path).map_err(|error| failure(error.to_string(), fix))?;
+        let bytes = base::read_text(path).map_err(|error| failure(error.to_string(), fix))?;
         decode(bytes).map_err(|cause| failure(cause, "save it as UTF-8"))
     }
 }

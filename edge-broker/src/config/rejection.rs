@@ -5,7 +5,7 @@
 //! cause and the value, unless the value is a secret. `check-config`, `reload` and `serve` show
 //! everything.
 
-use door::escape;
+use base::escape;
 use host::failure::Failure;
 
 use super::{Problem, Refused, holds};

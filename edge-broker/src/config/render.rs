@@ -7,7 +7,7 @@
 use std::fmt::Write;
 
 use admin::api::SettingSource;
-use door::{escape, toml_string};
+use base::{escape, toml_string};
 use host::table::wrap;
 use settings::{Key, Kind};
 use toml::{Table, Value};

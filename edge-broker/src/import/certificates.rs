@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::Path;
 
-use door::pki::{Identity, Trust, is_issued_by, is_version_1, issuers_of};
+use base::pki::{Identity, Trust, is_issued_by, is_version_1, issuers_of};
 use rustls_pki_types::CertificateDer;
 
 use super::draft::{Draft, Section, quoted};
@@ -120,7 +120,7 @@ fn note_once(draft: &mut Draft, difference: String) {
 }
 
 fn read(path: &str) -> Vec<CertificateDer<'static>> {
-    door::certificates(path, "").unwrap_or_default()
+    base::certificates(path, "").unwrap_or_default()
 }
 
 /// Lists the certificate files in `path` if it is a folder, and otherwise those next to it.

@@ -4,8 +4,8 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use door::escape;
-pub use door::toml_string as quoted;
+use base::escape;
+pub use base::toml_string as quoted;
 use serde::Serialize;
 
 use super::source::Line;

@@ -111,7 +111,7 @@ fn check_file(draft: &mut Draft, line: &Line, lint: fn(&str) -> Vec<String>) -> 
         Ok(text) => remedies.extend(lint(text)),
         Err(error) => remedies.push(format!(
             "Nobody has anything by it until it can be read: {}.",
-            door::why_unreadable(error)
+            base::why_unreadable(error)
         )),
     }
     if !remedies.is_empty() {

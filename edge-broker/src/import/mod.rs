@@ -118,7 +118,7 @@ pub fn database_command(file: &Path, data: &Path) -> String {
 
 /// Quotes a path for the shell, with control characters escaped.
 pub fn shell_word(path: &Path) -> String {
-    door::shell_word(path.display())
+    settings::shell_word(path.display())
 }
 
 fn host_name() -> String {

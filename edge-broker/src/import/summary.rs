@@ -97,7 +97,7 @@ impl Summary {
         for one in &self.left_out {
             let counted = one.kind.counted(one.count);
             // The reason may quote a filter from the file, so it is escaped, but not truncated.
-            let why = door::escape(&one.why);
+            let why = base::escape(&one.why);
             let example = cell(&one.example);
             text += &format!("left out: {counted} ({example}): {why}\n");
         }

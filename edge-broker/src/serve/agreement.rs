@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use admin::App;
-use door::{background, tick};
+use base::{background, tick};
 use smol::Task;
 
 use super::edits::Edits;

@@ -22,7 +22,7 @@ use crate::container;
 /// Prints one line to stderr.
 pub fn print(line: &str) {
     // If stderr is closed, there is nowhere to report the error.
-    let _ = writeln!(std::io::stderr(), "{}", door::escape(line));
+    let _ = writeln!(std::io::stderr(), "{}", base::escape(line));
 }
 
 /// Prints the doors' addresses to stdout as one line of JSON, for programs that start a gateway
@@ -229,7 +229,7 @@ pub fn print_next_step(config: &Config, app: &App) {
         print(&format!(
             "The file {file} in this folder is not read. To use it, run:"
         ));
-        let file = door::shell_word(file);
+        let file = settings::shell_word(file);
         print(&format!("  edge-broker serve --config {file}"));
     }
     let is_closed = doors.is_empty() && unread.is_none();

@@ -10,7 +10,7 @@ use std::sync::Mutex;
 
 use admin::report::Alarm;
 use alarm_codes::AlarmCode;
-use door::{background, lock};
+use base::{background, lock};
 use edge_site::Site;
 
 use super::topic_keys::TopicKeys;

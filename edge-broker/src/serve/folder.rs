@@ -164,7 +164,7 @@ fn open_failure(dir: &Path, error: &OpenError) -> Failure {
             Exit::LOCKED,
             format!(
                 "ask that one: edge-broker status --data {}; or use another folder: --data DIR",
-                door::shell_word(dir.display())
+                settings::shell_word(dir.display())
             ),
         ),
         OpenError::Storage(_) => (

@@ -53,7 +53,7 @@ fn with_any_log<T>(
     let opened = lock(config)?.open();
     let outcome = opened.and_then(|(site, _)| work_and_stop(&site, work));
     restore_owner(dir).map_err(|error| {
-        let dir = door::shell_word(dir.display());
+        let dir = settings::shell_word(dir.display());
         Failure::io(format!(
             "new files cannot be given to the owner of {dir}: {error}"
         ))

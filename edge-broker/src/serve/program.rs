@@ -6,8 +6,8 @@ use std::path::{self, Path};
 use admin::api::Setting;
 use admin::report::Report;
 use admin::{Program, Terminal};
-use door::shell_word;
 use serde_json::Value;
+use settings::shell_word;
 
 use super::reload::StatusPart;
 use crate::config::{SYSTEM_FILE, Source};

@@ -97,7 +97,7 @@ impl Note {
     /// Saves the progress periodically while the log is read-only.
     async fn save_periodically(self, site: Site) {
         loop {
-            door::tick::after(INTERVAL_S).await;
+            base::tick::after(INTERVAL_S).await;
             // This cached flag is recent, because the admin server polls the status every second.
             if site.was_read_only() {
                 self.save(&site).await;
@@ -133,7 +133,7 @@ pub struct NoteWriter {
 
 impl Part for NoteWriter {
     fn stop(self: Arc<Self>) -> Boxed<()> {
-        let task = door::lock(&self.task).take();
+        let task = base::lock(&self.task).take();
         Box::pin(async move {
             if let Some(task) = task {
                 task.cancel().await;

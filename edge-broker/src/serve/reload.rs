@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use admin::Parts;
 use admin::api::{KeyChange, LastReload, Outcome, ReloadRequest, Reloaded};
-use door::background;
+use base::background;
 use edge_site::resend::TrialPhase;
 use host::failure::{Exit, Failure};
 use host::logger;
@@ -128,7 +128,7 @@ impl Reloader {
     }
 
     fn finish(&mut self, outcome: Outcome) {
-        let time_ms = door::wall_ms();
+        let time_ms = base::wall_ms();
         self.state.last = Some(LastReload { time_ms, outcome });
         self.status.set(self.state.clone());
     }

@@ -28,7 +28,7 @@ pub async fn feed_watchdog(site: Site) {
     }
     loop {
         site.await_progress().await;
-        door::spawn(async {}).await;
+        base::spawn(async {}).await;
         notify("WATCHDOG=1");
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! | the machine's clock is | the gateway |
 //! |---|---|
-//! | behind central's | uses central's date, see [`door::date`], and its stamps are corrected |
+//! | behind central's | uses central's date, see [`base::date`], and its stamps are corrected |
 //! | ahead of it | judges commands by central's date; no stamp is ever made older for that |
 //!
 //! After a start or a clock step, forwarded records and incoming commands wait until the clocks
@@ -19,8 +19,8 @@ use std::ops::RangeInclusive;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use door::date::{self, AGREED_MS};
-use door::{Broadcast, lock, within};
+use base::date::{self, AGREED_MS};
+use base::{Broadcast, lock, within};
 
 /// The clock difference above which the server's time is used.
 const TOLERANCE_MS: i64 = 5_000;
@@ -44,7 +44,7 @@ const SITE_POLL_MS: u64 = 1000;
 
 /// Returns wall-clock time minus steady time, which changes only when the date jumps.
 pub fn offset_ms() -> i64 {
-    door::wall_ms() - date::steady_ms()
+    base::wall_ms() - date::steady_ms()
 }
 
 /// Returns whether the date has jumped since [`offset_ms`] was `before_ms`. If so, it first waits
@@ -305,7 +305,7 @@ impl ServerClock {
 
     /// Returns the current time according to the gateway and the server.
     pub fn dates(&self) -> Dates {
-        let (now, own_ms, is_synced) = (Now::read(), door::wall_ms(), (self.is_synced)());
+        let (now, own_ms, is_synced) = (Now::read(), base::wall_ms(), (self.is_synced)());
         let state = lock(&self.state);
         let lead_ms = state.lead_ms(own_ms - now.steady_ms);
         let lead_ms =

@@ -5,14 +5,14 @@
 
 use std::time::UNIX_EPOCH;
 
-use door::Expiry;
+use base::Expiry;
 use serde_json::Value;
 use time::{Date, Month};
 
 use crate::token;
 
 /// The longest time before its expiry at which a certificate or a token raises an alarm.
-pub const CERTIFICATE_NOTICE_MS: i64 = door::NOTICE_MS_MAX;
+pub const CERTIFICATE_NOTICE_MS: i64 = base::NOTICE_MS_MAX;
 /// A token raises an alarm in the last tenth of its lifetime. A fixed period would not suit tokens
 /// that are renewed every few hours.
 const TOKEN_NOTICE_DIVISOR: i64 = 10;
@@ -54,7 +54,7 @@ impl Credential {
     /// Reads a secret that contains its own expiry time. Its lifetime is counted from the file's
     /// modification time.
     pub fn of_secret(key: &'static str, path: &str) -> Option<Credential> {
-        let text = (!path.is_empty()).then(|| door::read_secret(path))?.ok()?;
+        let text = (!path.is_empty()).then(|| base::read_secret(path))?.ok()?;
         let end_ms = secret_expiry_s(&text)?.saturating_mul(1000);
         let written = std::fs::metadata(path).and_then(|it| it.modified()).ok()?;
         let written_ms = written.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -69,8 +69,8 @@ impl Credential {
 }
 
 fn expiries(key: &str, path: &str) -> Option<impl Iterator<Item = Expiry>> {
-    let all = (!path.is_empty()).then(|| door::certificates(path, key))?;
-    Some(all.ok()?.into_iter().filter_map(|it| door::expiry(&it)))
+    let all = (!path.is_empty()).then(|| base::certificates(path, key))?;
+    Some(all.ok()?.into_iter().filter_map(|it| base::expiry(&it)))
 }
 
 /// Extracts the expiry time of a JSON Web Token, a shared access signature or temporary AWS

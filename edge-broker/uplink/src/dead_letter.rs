@@ -8,7 +8,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use door::background;
+use base::background;
 use edge_site::{
     AckLevel, AppendRequest, Header, MESSAGE_BYTES, Record, RecordBatch, Site, Topic, TopicConfig,
     TopicPartition, headers,

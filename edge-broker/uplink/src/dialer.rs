@@ -8,8 +8,8 @@ mod tls;
 
 use std::{io::ErrorKind, net::SocketAddr, sync::Arc, time::Duration};
 
-use door::background::BoxFuture;
-use door::{background, within};
+use base::background::BoxFuture;
+use base::{background, within};
 use smol::{
     future::FutureExt,
     io::{AsyncRead, AsyncWrite},
@@ -139,10 +139,10 @@ impl Dialer {
         Box::pin(async move {
             let failed =
                 |stage, why: String| ConnectError::new(stage, &format!("{host}:{port}"), why);
-            let resolved = if door::is_multicast_name(host) {
+            let resolved = if base::is_multicast_name(host) {
                 let host = host.to_owned();
                 let found =
-                    with_timeout(background::unblock(move || door::resolve(&host, port))).await;
+                    with_timeout(background::unblock(move || base::resolve(&host, port))).await;
                 found.map_err(|why| failed(Stage::Dns, why).because(Cause::MulticastDns))?
             } else {
                 let found = with_timeout(smol::net::resolve((host, port))).await;
@@ -207,7 +207,7 @@ impl Dialer {
         address: &str,
     ) -> Result<String, ConnectError> {
         let path = path.to_owned();
-        match background::unblock(move || door::read_secret(&path)).await {
+        match background::unblock(move || base::read_secret(&path)).await {
             Ok(secret) => Ok(secret.trim_end_matches(['\n', '\r']).to_owned()),
             Err(why) => {
                 let reason = format!("{}: {why}", self.label.key(key));

@@ -8,7 +8,7 @@ mod cause;
 use std::{fmt, io};
 
 use alarm_codes::AlarmCode;
-use door::pki::words::{self, Fault, tls_error};
+use base::pki::words::{self, Fault, tls_error};
 use edge_site::CursorKind;
 
 pub use self::cause::Cause;
@@ -345,7 +345,7 @@ fn is_about_certificate(error: &rustls::Error) -> bool {
 pub fn quote(text: &str) -> String {
     let end = text.floor_char_boundary(QUOTE_BYTES_MAX);
     let cut = if end < text.len() { "…" } else { "" };
-    format!("{}{cut}", door::escape(&text[..end]))
+    format!("{}{cut}", base::escape(&text[..end]))
 }
 
 /// Formats an I/O error for users, without the OS error number or rustls's internal names.

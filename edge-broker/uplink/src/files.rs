@@ -75,7 +75,7 @@ impl Files<'_> {
             });
         }
         for (key, path) in self.secrets.iter().filter(|(_, path)| !path.is_empty()) {
-            if let Err(why) = door::read_secret(path) {
+            if let Err(why) = base::read_secret(path) {
                 let message = format!("{}: {why}", label.key(key));
                 problems.push(FileProblem::of_secret(key, message));
             }

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use door::background::{self, BoxFuture};
-use door::lock;
+use base::background::{self, BoxFuture};
+use base::lock;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Bytes, Frame, Incoming};
 use hyper::client::conn::http1::{Builder, SendRequest};
@@ -381,7 +381,7 @@ impl Client {
         if request.needs_response_body {
             read.await.map_err(failed)?;
         } else if !matches!(
-            door::within(OPTIONAL_BODY_TIMEOUT, read).await,
+            base::within(OPTIONAL_BODY_TIMEOUT, read).await,
             Some(Ok(()))
         ) {
             response.is_whole = false;

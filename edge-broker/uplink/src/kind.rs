@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use door::background::BoxFuture;
+use base::background::BoxFuture;
 use edge_site::CursorKind;
 
 use crate::resend::Resender;

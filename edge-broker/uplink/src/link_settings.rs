@@ -94,7 +94,7 @@ macro_rules! link_settings {
 #[macro_export]
 macro_rules! tls_settings {
     ($(#[$doc:meta])* pub struct $name:ident $({ $($first:tt)* })? with files { $($own:tt)* }) => {
-        use door::pki::TlsVersion;
+        use base::pki::TlsVersion;
 
         settings::settings! {
             $(#[$doc])*

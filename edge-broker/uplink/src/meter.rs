@@ -55,7 +55,7 @@ impl Meter {
     }
 
     fn reported(&self) -> MutexGuard<'_, Reported> {
-        door::lock(&self.reported)
+        base::lock(&self.reported)
     }
 
     fn add(&self, (sent, received): (u64, u64)) {
@@ -69,7 +69,7 @@ impl Meter {
     }
 
     fn totals(&self) -> (u64, u64) {
-        let connections = door::lock(&self.connections);
+        let connections = base::lock(&self.connections);
         for traffic in connections.iter().filter_map(Weak::upgrade) {
             traffic.count_headers();
         }
@@ -143,7 +143,7 @@ impl Metered {
             received: AtomicU64::new(0),
             silent_until: Mutex::new(Instant::now()),
         });
-        let mut connections = door::lock(&traffic.meter.connections);
+        let mut connections = base::lock(&traffic.meter.connections);
         connections.retain(|it| it.strong_count() > 0);
         connections.push(Arc::downgrade(&traffic));
         drop(connections);
@@ -158,7 +158,7 @@ impl Metered {
 impl Drop for Traffic {
     fn drop(&mut self) {
         self.count_headers();
-        let bytes = CLOSE_SEGMENTS * door::lock(&self.counted).header_bytes;
+        let bytes = CLOSE_SEGMENTS * base::lock(&self.counted).header_bytes;
         self.meter.add((bytes, bytes));
     }
 }
@@ -166,7 +166,7 @@ impl Drop for Traffic {
 impl Traffic {
     /// Adds the headers and retransmissions since the last call to the meter.
     fn count_headers(&self) {
-        let mut counted = door::lock(&self.counted);
+        let mut counted = base::lock(&self.counted);
         if let Some(segments) = Segments::of(&self.stream, self.is_ipv6) {
             self.meter.add(segments.overhead_since(&counted));
             *counted = segments;
@@ -185,17 +185,17 @@ impl Traffic {
     /// Records that the peer will not read for `time`, as a Kafka broker announces when it enforces
     /// a quota. Timeouts start only after that period.
     pub fn expect_silence(&self, time: Duration) {
-        let mut until = door::lock(&self.silent_until);
+        let mut until = base::lock(&self.silent_until);
         *until = (*until).max(Instant::now() + time);
     }
 
     /// Ends the period set by `expect_silence` early.
     pub(crate) fn end_silence(&self) {
-        *door::lock(&self.silent_until) = Instant::now();
+        *base::lock(&self.silent_until) = Instant::now();
     }
 
     pub(crate) fn silent_until(&self) -> Instant {
-        *door::lock(&self.silent_until)
+        *base::lock(&self.silent_until)
     }
 
     /// Sets whether unsent bytes are discarded when the socket is closed, including when the

@@ -164,13 +164,13 @@ impl Gate {
     /// Closes the gate for one partition. Only one partition can be paused at a time.
     pub fn close(&self, tp: TopicPartition) -> ClosedGate {
         let (opens, opened) = bounded(1);
-        *door::lock(&self.0) = Some((tp, opened));
+        *base::lock(&self.0) = Some((tp, opened));
         ClosedGate { _opens: opens }
     }
 
     /// Waits until the records just read from a partition may be sent. Cancel-safe.
     pub async fn pass(&self, tp: TopicPartition) {
-        let pause = door::lock(&self.0).clone();
+        let pause = base::lock(&self.0).clone();
         if let Some((_, opened)) = pause.filter(|(closed, _)| *closed == tp) {
             let _ = opened.recv().await;
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use door::{Signal, background, wall_ms, within};
+use base::{Signal, background, wall_ms, within};
 use edge_site::{CommittedPlans, Cursor, CursorKind, Site};
 use smol::future::FutureExt;
 

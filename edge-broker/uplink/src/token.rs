@@ -16,7 +16,7 @@ mod response;
 use std::fmt;
 use std::time::Instant;
 
-use door::{background, wall_ms};
+use base::{background, wall_ms};
 use smol::lock::Mutex;
 
 pub use self::oauth::ClientCredentials;
@@ -160,7 +160,7 @@ pub(crate) fn end_s(text: &str) -> Option<i64> {
 
 async fn read(path: &str) -> Result<String, String> {
     let path = path.to_owned();
-    background::unblock(move || door::read_secret(&path)).await
+    background::unblock(move || base::read_secret(&path)).await
 }
 
 #[cfg(test)]

@@ -44,8 +44,8 @@ impl Url {
         }
         let after_ipv6 = address.rsplit(']').next().unwrap_or_default();
         let parsed = match after_ipv6.contains(':') {
-            true => door::parse_address(address),
-            false => door::parse_address(&format!("{address}:{default_port}")),
+            true => base::parse_address(address),
+            false => base::parse_address(&format!("{address}:{default_port}")),
         };
         let parsed = parsed.ok().filter(|it| !it.0.is_empty() && it.1 > 0);
         let (host, port) = parsed.ok_or_else(|| wrong("needs a host, and a port up to 65535"))?;

@@ -17,9 +17,9 @@ mod table;
 
 use std::sync::{Arc, Mutex};
 
+use base::{background, lock};
 use door::accounts::{Accounts, Group, User};
 use door::quota::{Quota, QuotaChange};
-use door::{background, lock};
 use edge_site::{ReadError, Site};
 
 use files::Files;
@@ -155,7 +155,7 @@ impl Users {
     /// Polls the log and the files for changes, for as long as the gateway runs.
     async fn follow(self: Arc<Self>) {
         loop {
-            door::tick::next().await;
+            base::tick::next().await;
             // Ignore errors, because a damaged log repairs itself within seconds. `open` logs them
             // at start-up.
             let _ = self.refresh().await;

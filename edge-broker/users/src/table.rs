@@ -13,8 +13,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::{
     AckLevel, AppendRequest, OnDamage, Piece, ReadError, Record, Site, Topic, TopicError,
 };
@@ -90,7 +90,7 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
     async fn store(&self, name: &str, value: Option<Bytes>) -> Result<(), TopicError> {
         let topic = self.site.ensure_topic(self.topic).await?;
         let record = Record {
-            timestamp_ms: door::wall_ms(),
+            timestamp_ms: base::wall_ms(),
             key: Some(Bytes::copy_from_slice(name.as_bytes())),
             value,
             headers: Vec::new(),

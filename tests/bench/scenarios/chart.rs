@@ -25,7 +25,7 @@ pub fn run(options: &Options) -> io::Result<Table> {
     let gateway = gateway::starter(options, &folder)
         .config(NEVER_WAIT)
         .start();
-    let (mut kafka, end_ms) = (gateway.kafka(), door::wall_ms());
+    let (mut kafka, end_ms) = (gateway.kafka(), base::wall_ms());
     // Only a Kafka client can store messages with the timestamps of the past week.
     let reading = |number: i64| Record {
         timestamp_ms: end_ms - WEEK_MS + number * WEEK_MS / MESSAGES,

@@ -174,7 +174,7 @@ fn server_config(folder: &Path) -> Arc<ServerConfig> {
     let certificate = |name: &str| CertificateDer::from_pem_file(folder.join(name)).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate("ca.crt")).unwrap();
-    let provider = door::ciphers::provider();
+    let provider = base::ciphers::provider();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
     let verifier = verifier.allow_unauthenticated().build().unwrap();
     let key = PrivateKeyDer::from_pem_file(folder.join("server.key")).unwrap();

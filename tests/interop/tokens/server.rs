@@ -116,7 +116,7 @@ impl TokenServer {
 fn tls(dir: &Path) -> Arc<ServerConfig> {
     let chain = CertificateDer::pem_file_iter(dir.join("tls/server.crt")).unwrap();
     let key = PrivateKeyDer::from_pem_file(dir.join("tls/server.key")).unwrap();
-    let provider = door::ciphers::provider();
+    let provider = base::ciphers::provider();
     let builder = ServerConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().unwrap();
     let config = builder

@@ -38,7 +38,7 @@ fn with_readings(end_ms: i64) -> Gateway {
 
 #[test]
 fn a_chart_has_its_whole_range_with_the_peaks_or_says_what_it_lacks() {
-    let end_ms = door::wall_ms();
+    let end_ms = base::wall_ms();
     let gateway = with_readings(end_ms);
     let since_ms = end_ms - STEPS_PER_DAY * STEP_MS;
     let request = json!({ "mqtt": "hall/temp", "pointer": "/c", "since_ms": since_ms });

@@ -15,7 +15,7 @@ fn produce(gateway: &Gateway, topic: &str, value: &str, headers: &[(&'static str
         value: Some(value.into()),
     };
     let record = Record {
-        timestamp_ms: door::wall_ms(),
+        timestamp_ms: base::wall_ms(),
         headers: headers.iter().map(header).collect(),
         ..record(value.to_owned())
     };

@@ -74,7 +74,7 @@ fn fleet(gateway: &Gateway, address: &str) -> Process {
         let record = json!({
             "name": name,
             "settings": settings,
-            "time_ms": door::wall_ms(),
+            "time_ms": base::wall_ms(),
             "interval_s": 3600,
         });
         reporter.retain_acked(

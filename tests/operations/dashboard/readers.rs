@@ -230,7 +230,7 @@ impl Plant {
                 let dir = test_support::scratch();
                 let file = dir.path().join("messages.jsonl");
                 let line = json!({
-                    "topic": "raw", "timestamp_ms": door::wall_ms(),
+                    "topic": "raw", "timestamp_ms": base::wall_ms(),
                     "key": topic, "value": payload, "headers": [forged],
                 });
                 std::fs::write(&file, format!("{line}\n")).unwrap();

@@ -34,7 +34,7 @@ fn pages_of_a_search_have_each_message_once_and_the_newest_first() {
     let gateway = Gateway::fresh();
     let (mut kafka, mut random) = (gateway.kafka(), fastrand::Rng::with_seed(7));
     kafka.create("numbers", 3, &[]);
-    let (begin_ms, mut next) = (door::wall_ms() - 10_000, 0_i64);
+    let (begin_ms, mut next) = (base::wall_ms() - 10_000, 0_i64);
     while next < 1000 {
         let end = (next + random.i64(1..150)).min(1000);
         let numbered = |number: i64| Record {
@@ -160,7 +160,7 @@ fn the_tree_shows_the_last_record_of_a_partition_whatever_its_date() {
     kafka.create("states", 1, &[]);
     for (value, ahead_ms) in [("early", 1_800_000), ("1", 0), ("2", 0), ("last", 0)] {
         let dated = Record {
-            timestamp_ms: door::wall_ms() + ahead_ms,
+            timestamp_ms: base::wall_ms() + ahead_ms,
             headers: vec![Header {
                 key: "mqtt.topic".into(),
                 value: Some("door".into()),
@@ -230,7 +230,7 @@ fn lists_are_filtered_sorted_and_cut_by_the_gateway() {
 fn a_search_with_until_finds_records_behind_a_newer_timestamp() {
     let gateway = Gateway::fresh();
     let mut kafka = gateway.kafka();
-    let begin_ms = door::wall_ms() - 10_000;
+    let begin_ms = base::wall_ms() - 10_000;
     let mut order = Vec::from_iter(0..600);
     fastrand::Rng::with_seed(3).shuffle(&mut order[150..]);
     for numbers in order.chunks(40) {

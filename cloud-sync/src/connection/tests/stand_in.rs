@@ -146,7 +146,7 @@ impl StandIn {
 
     fn acceptor(&self) -> Option<TlsAcceptor> {
         let (certificate, key) = self.tls.as_ref()?;
-        let provider = door::ciphers::provider();
+        let provider = base::ciphers::provider();
         let verifier: Arc<dyn ClientCertVerifier> = match &self.client_authority {
             None => Arc::new(NoClientAuth),
             Some(pem) => {

@@ -7,7 +7,7 @@
 
 use std::sync::Mutex;
 
-use door::lock;
+use base::lock;
 use edge_site::{LETTERS, SiteStatus, TopicPartition, TopicStatus};
 
 use crate::App;

@@ -2,7 +2,7 @@
 
 use std::sync::MutexGuard;
 
-use door::lock;
+use base::lock;
 use edge_site::CENTRAL;
 use edge_site::resend::TrialPhase;
 

@@ -78,7 +78,7 @@ pub async fn kick(app: &App, request: Kick) -> Result<Kicked, Refused> {
             .fix("edge-broker sessions"),
         _ => refused.fix(format!(
             "to end the session that waits for it: edge-broker kick {} --forget",
-            door::shell_word(name)
+            settings::shell_word(name)
         )),
     })
 }

@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
+use base::background;
 use device_door::ConnectedDevice;
 use door::accounts::Throttled;
-use door::background;
 use door::departures::{Departure, keep_newest};
 use kafka_door::KafkaClient;
 use mqtt_door::{ClientInfo, ClientOrder};

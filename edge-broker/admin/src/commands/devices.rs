@@ -50,14 +50,14 @@ fn device_of(request: &AddDevice) -> Result<Device, Refused> {
     Ok(Device {
         key,
         allow,
-        added_ms: door::wall_ms(),
+        added_ms: base::wall_ms(),
     })
 }
 
 /// All devices by name, each with its last contact.
 pub async fn list(app: &App) -> Result<Vec<DeviceInfo>, Refused> {
     let devices = app.devices.registry().all().await.map_err(registry_error)?;
-    let now_ms = door::wall_ms();
+    let now_ms = base::wall_ms();
     let info = |(name, device): (&String, &Arc<Device>)| match app.devices.seen(name) {
         Some(seen) => DeviceInfo {
             connected: seen.is_connected,

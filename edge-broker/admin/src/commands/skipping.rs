@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use door::background;
+use base::background;
 use edge_site::{Cursor, OnDamage, RecordBatch, Site, Topic, TopicPartition};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::Timer;

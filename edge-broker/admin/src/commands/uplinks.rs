@@ -64,7 +64,7 @@ pub(super) fn forwarding(app: &App, name: &str) -> Result<(Arc<Uplink>, Cursor),
 async fn backlog(app: &App, name: &str) -> Result<(Arc<Uplink>, Ends), Refused> {
     let (uplink, cursor) = forwarding(app, name)?;
     // After the flush, a follower has applied every message that it has acknowledged.
-    let _ = door::within(PROGRESS_TIMEOUT, app.site.flush()).await;
+    let _ = base::within(PROGRESS_TIMEOUT, app.site.flush()).await;
     let ends = cursor.watch().take().partitions.into_iter();
     Ok((
         uplink,

@@ -8,14 +8,16 @@
 
 mod example;
 
+use base::background;
+use door::Anonymous;
 use door::accounts::{ANONYMOUS, DEFAULT, Group, User};
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
 use door::quota::{Holder, Limit, QuotaChange};
 use door::rights::{Realm, Rules};
-use door::{Anonymous, background, shell_word};
 use edge_site::TopicError;
 use host::nearest::suggest;
 use hyper::StatusCode;
+use settings::shell_word;
 use users::FileUser;
 
 use super::refuse_topic;
@@ -48,7 +50,7 @@ pub async fn add(app: &App, mut request: AddUser) -> Result<UserInfo, Refused> {
     }
     let mut user = User {
         groups: vec![DEFAULT.to_owned()],
-        added_ms: door::wall_ms(),
+        added_ms: base::wall_ms(),
         ..User::default()
     };
     apply(app, request.change, &mut user).await?;
@@ -407,7 +409,7 @@ fn keep_password(user: &mut User, text: &str, salt: [u8; 16]) -> bool {
 }
 
 pub(super) fn random() -> Result<[u8; 16], Refused> {
-    door::random().map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error))
+    base::random().map_err(|error| Refused::new(StatusCode::INTERNAL_SERVER_ERROR, error))
 }
 
 async fn store(app: &App, name: &str, user: &User) -> Result<(), Refused> {

@@ -159,7 +159,7 @@ async fn publish(app: &App, visitor: &Visitor, request: PublishRequest) -> Resul
 
 fn may_not_publish(visitor: &Visitor, topics: &str) -> Refused {
     let text = format!("{visitor} may not publish to {topics:.256?}");
-    let user = door::shell_word(visitor.user().unwrap_or_default());
+    let user = settings::shell_word(visitor.user().unwrap_or_default());
     Refused::new(StatusCode::FORBIDDEN, text)
         .fix("its rules are shown by: edge-broker user list")
         .fix(format!(

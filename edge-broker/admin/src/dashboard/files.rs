@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::sync::OnceLock;
 
+use base::background;
 use bytes::Bytes;
-use door::background;
 use flate2::write::GzEncoder;
 use flate2::{Compression, Crc};
 use hyper::header::{

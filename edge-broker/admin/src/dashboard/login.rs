@@ -4,10 +4,10 @@ use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use base::lock;
 use data_encoding::BASE64URL_NOPAD;
 use door::accounts::{Access, Login};
 use door::limits::Penalties;
-use door::lock;
 use hyper::StatusCode;
 use hyper::header::HeaderMap;
 use serde::Deserialize;
@@ -220,5 +220,5 @@ fn decode(text: &[u8]) -> Option<Secret> {
 }
 
 fn new_secret() -> Result<Secret, Refused> {
-    door::random().map_err(Refused::unavailable)
+    base::random().map_err(Refused::unavailable)
 }

@@ -390,7 +390,7 @@ async fn retained_payload(app: &App, visitor: &Visitor, topic: &str) -> Option<V
     if !visitor.allows(Action::Read, Resource::Topic(topic.as_bytes())) {
         return None;
     }
-    door::within(RETAINED_WAIT_MAX, app.broker.retained_payload(topic)).await?
+    base::within(RETAINED_WAIT_MAX, app.broker.retained_payload(topic)).await?
 }
 
 /// The MQTT topic and the payload of a record.

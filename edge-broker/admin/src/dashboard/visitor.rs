@@ -64,7 +64,7 @@ impl Visitor {
     pub fn lacks(&self, level: Level) -> Refused {
         let (name, flag) = (level.name(), level.required_right().1);
         let text = format!("{self} lacks the right $admin/{name}");
-        let user = door::shell_word(self.user().unwrap_or_default());
+        let user = settings::shell_word(self.user().unwrap_or_default());
         Refused::new(StatusCode::FORBIDDEN, text).fix(format!(
             "to grant it: edge-broker user set {user} --add {flag} '$admin/{name}'"
         ))

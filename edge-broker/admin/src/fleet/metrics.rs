@@ -70,5 +70,5 @@ fn gateway(row: &Row) -> Labels {
 /// Builds a label with control characters escaped. Anyone who can write at central controls these
 /// values, and the encoder does not escape such characters.
 fn escaped(name: &'static str, text: &str) -> Labels {
-    label(name, &door::escape(text))
+    label(name, &base::escape(text))
 }

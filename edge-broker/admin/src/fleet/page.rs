@@ -148,7 +148,7 @@ fn icon(tone: &str) -> String {
 /// Escapes text that any writer of the status topic can control. Quotes need no escaping, because
 /// the text never appears in an attribute.
 fn text(text: &str) -> String {
-    door::escape(text)
+    base::escape(text)
         .replace('&', "&amp;")
         .replace('<', "&lt;")
 }

@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use host::bind_failure::cannot_listen;
 use host::failure::Failure;
 use hyper::body::Incoming;

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::state::{Writer, Written};
 use edge_site::{
     AckLevel, AppendRequest, Change, RecordBatch, Site, Topic, TopicPartition, is_internal,

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::{Cursor, CursorPhase, CursorStatus, Site};
 use host::machine;
 use smol::future::Boxed;
@@ -139,7 +139,7 @@ fn add(
     // A clock that is not set has an alarm of its own.
     let skew = uplink.clock.skew();
     if let Some(skew) = skew.filter(|_| machine::unset_clock_ms().is_none()) {
-        let machine_ms = door::date::machine_ms();
+        let machine_ms = base::date::machine_ms();
         alarms.push(uplink_alarms::of_skew(&label, skew, report, machine_ms));
     }
     report.alarms.extend(alarms);
@@ -158,9 +158,9 @@ fn backlog_alarm(
         .any(|it| it.state == TopicState::Parked);
     let is_explained = is_parked || status.failure.is_some() || status.clock.is_some();
     let oldest_age_ms = entry.forward.as_ref().and_then(|it| it.oldest_age_ms);
-    let mut age = door::lock(&uplink.backlog_age);
+    let mut age = base::lock(&uplink.backlog_age);
     age.handle_report(
-        door::date::steady_ms().unsigned_abs(),
+        base::date::steady_ms().unsigned_abs(),
         oldest_age_ms,
         is_explained,
     );

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::{
     Correction, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition, corrected_ms,
 };

@@ -113,7 +113,7 @@ impl Runner {
                 let now = self.uplink.client.shell().now();
                 tries.failed(setback.is_early, setback.is_denied, now);
                 let wait = Duration::from_millis(backoff.wait_after(tries, setback.is_early));
-                door::within(wait, self.uplink.retries.1.recv()).await;
+                base::within(wait, self.uplink.retries.1.recv()).await;
             } else {
                 tries = Tries::default();
             }

@@ -15,7 +15,7 @@ pub async fn commit(site: &Site, changes: Vec<ResendChange>) -> Result<(), Refus
     let mut request = AppendRequest::batches(Vec::new(), AckLevel::Disk);
     request.changes = changes.into_iter().map(Change::resend).collect();
     let committed = async { site.append(request).await?.await.map(drop) };
-    let committed = door::within(COMMIT_TIMEOUT, committed).await;
+    let committed = base::within(COMMIT_TIMEOUT, committed).await;
     committed.unwrap_or(Err(Refused::NoLeader))
 }
 

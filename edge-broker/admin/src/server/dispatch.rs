@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::ReadError;
 use history::{Answer, Question};
 use hyper::body::Incoming;

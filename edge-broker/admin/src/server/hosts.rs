@@ -37,7 +37,7 @@ pub fn is_certified(host: &str, tls: &Tls) -> bool {
 
 /// Whether a `Host` header names the browser's own machine.
 pub fn is_loopback(host: &str) -> bool {
-    door::is_loopback(&name_of(host))
+    base::is_loopback(&name_of(host))
 }
 
 /// The name in a `Host` header: in lower case, without port, brackets or a final dot.

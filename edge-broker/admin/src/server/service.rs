@@ -40,7 +40,7 @@ pub async fn handle(state: Arc<State>, door: Door, request: Request<Incoming>) -
     let closes = admitted.is_err();
     let answer = match admitted {
         Ok(()) if lacks_tls(&state, door) => {
-            let port = door::lock(&state.addresses)
+            let port = base::lock(&state.addresses)
                 .first()
                 .map_or(0, SocketAddr::port);
             Ok(redirect::to_https(&request, host_of(&request), port))
@@ -186,7 +186,7 @@ fn check_read_method(method: &Method, name: &str) -> Result<(), Refused> {
 
 fn ticket(state: &State) -> Result<Ticket, Refused> {
     let active = state.active.get();
-    let address = door::lock(&state.addresses).first().copied();
+    let address = base::lock(&state.addresses).first().copied();
     let address = address.ok_or_else(|| {
         Refused::conflict("the dashboard is off, because admin.http is empty")
             .fix("set admin.http = \"localhost:9883\", then: edge-broker reload")
@@ -207,7 +207,7 @@ async fn metrics(app: &App) -> Response<Body> {
 /// Checks liveness. It first runs a task on the doors' thread, so it does not return while that
 /// thread hangs.
 async fn health(app: &App) -> Result<(), String> {
-    door::spawn(async {}).await;
+    base::spawn(async {}).await;
     app.health()
 }
 

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::within;
+use base::within;
 use host::units::show_age;
 use smol::lock::OnceCell;
 
@@ -70,7 +70,7 @@ impl StartupGate {
             version: env!("CARGO_PKG_VERSION").into(),
             pid: std::process::id(),
             up_s: self.begun.elapsed().as_secs(),
-            time_ms: door::wall_ms(),
+            time_ms: base::wall_ms(),
             doors: self.doors.clone(),
             ..Report::default()
         }

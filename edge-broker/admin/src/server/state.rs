@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use door::{Live, Tls, TlsFiles};
+use base::Live;
+use door::{Tls, TlsFiles};
 
 use super::startup_gate::StartupGate;
 use crate::dashboard::Dashboard;

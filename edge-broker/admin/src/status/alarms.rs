@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use alarm_codes::AlarmCode;
-use door::Expiry;
+use base::Expiry;
 use edge_site::{Memory, Pressure};
 use host::table::counted;
 use host::units::{show_bytes, show_count, show_day, show_time};
@@ -198,7 +198,7 @@ mod tests {
             };
             let expiry = Expiry {
                 end_ms: days * 86_400_000,
-                notice_ms: door::NOTICE_MS_MAX,
+                notice_ms: base::NOTICE_MS_MAX,
             };
             let certificate = ("mqtts://[::]:8883", fault.map(String::from), Some(expiry));
             let now_ms = 1000 * 86_400_000;

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use alarm_codes::AlarmCode;
+use base::background::BoxFuture;
 use cloud_sync::{CentralConfig, CloudSync, Command, StatusTopic};
-use door::background::BoxFuture;
 use edge_site::{Record, Site};
 use uplink::check::{Check, Step};
 use uplink::clock::{ServerClock, await_corrections, offset_ms};
@@ -100,7 +100,7 @@ impl Outlet for StatusOutlet {
         Box::pin(async move {
             self.clock.handle_request();
             let outcome = self.topic.write(name, Some(json)).await;
-            let now = door::date::steady_ms().unsigned_abs();
+            let now = base::date::steady_ms().unsigned_abs();
             match &outcome {
                 Ok(()) => self.denial = Denial::default(),
                 Err(failure) => self.denial.handle_failure(failure.is_denied(), now),

@@ -1,6 +1,6 @@
 //! Notices the changes at the gateway after which a denied login or certificate may be accepted.
 
-use door::{Stamp, date};
+use base::{Stamp, date};
 
 /// The clock counts as newly set if it has moved by more than this against the steady clock.
 const CLOCK_STEP_MS: u64 = 2000;
@@ -15,7 +15,7 @@ pub(super) struct Remedies {
 /// How far the machine's date and the gateway's are ahead of the steady clock. Certificates are
 /// checked by the first, and tokens are signed with the second.
 pub(super) fn clock_offsets_ms() -> [i64; 2] {
-    [date::machine_ms(), door::wall_ms()].map(|ms| ms - date::steady_ms())
+    [date::machine_ms(), base::wall_ms()].map(|ms| ms - date::steady_ms())
 }
 
 impl Remedies {

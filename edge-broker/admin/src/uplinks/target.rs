@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use base::background::BoxFuture;
 use bridge::{Bridge, UpstreamConfig};
 use cloud_sync::{CentralConfig, CheckedTopic, Commands};
-use door::background::BoxFuture;
 use edge_site::{Cursor, Site};
 use mqtt_door::Broker;
 use sinks::archive::{self, Archive, ArchiveConfig, History, Reader};

@@ -4,8 +4,8 @@ use std::io;
 use std::net::{self, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use base::background;
 use bytes::{Bytes, BytesMut};
-use door::background;
 use kafka_wire::protocol::split_frame;
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::net::{TcpListener, TcpStream};

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::{fs, io};
 
 use admin::api::Invited;
-use door::background;
+use base::background;
 
 use crate::gateway::{GatewaySpec, Process};
 use crate::metrics::Metrics;

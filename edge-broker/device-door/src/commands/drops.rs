@@ -1,6 +1,6 @@
 //! Counts the commands that devices will never get.
 
-use door::lock;
+use base::lock;
 use edge_site::{FrameReadError, LogPosition, LossCause, TopicId};
 
 use super::Commands;
@@ -20,7 +20,7 @@ impl Commands {
                     self.site.count_dropped(cause, Some(topic), count);
                 }
             }
-            door::tick::next().await;
+            base::tick::next().await;
         }
     }
 

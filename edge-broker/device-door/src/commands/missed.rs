@@ -7,7 +7,7 @@
 
 use std::time::Instant;
 
-use door::lock;
+use base::lock;
 use edge_site::state::Session;
 use edge_site::{AppendRequest, LogPosition, RoundTrip};
 use firmware_client::wire::up::RetainedRequest;

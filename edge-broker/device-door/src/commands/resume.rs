@@ -1,6 +1,6 @@
 //! Brings the stored session of a returning device in line with the commands that it has executed.
 
-use door::lock;
+use base::lock;
 use edge_site::state::Session;
 use edge_site::{LogPosition, Refused};
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use door::lock;
+use base::lock;
 use edge_site::heap::block_bytes;
 use edge_site::state::Session;
 use edge_site::{Held, Refused};

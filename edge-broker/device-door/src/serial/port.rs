@@ -176,7 +176,7 @@ impl Fault {
                               restart the gateway"
                 .to_owned(),
             Fault::Locked | Fault::OtherReader => {
-                let path = door::shell_word(path);
+                let path = settings::shell_word(path);
                 format!("stop the other program; this lists it: sudo fuser -v {path}")
             }
             Fault::Speed => "set device.serial.baud to a speed that the adapter has".to_owned(),

@@ -159,7 +159,7 @@ fn journal() -> Option<String> {
         .lines()
         .filter(|line| !line.starts_with(' ') && !is_debug(line));
     let text: String = lines
-        .map(|line| format!("{}\n", door::escape(line)))
+        .map(|line| format!("{}\n", base::escape(line)))
         .collect();
     (!text.is_empty()).then_some(text)
 }
@@ -190,7 +190,7 @@ fn files(data: &Path) -> Option<String> {
                 let _ = writeln!(
                     text,
                     "{bytes:>12} {}",
-                    door::escape(&name.to_string_lossy())
+                    base::escape(&name.to_string_lossy())
                 );
                 text
             }),
@@ -202,12 +202,12 @@ fn files(data: &Path) -> Option<String> {
 fn known_names(gateway: Option<&Gateway>, data: &Path, settings: &[Setting]) -> Value {
     let mut hosts = machine::own_names();
     for path in configured_paths(settings, &["cert_file", "ca_file"]) {
-        let certificates = door::certificates(path, "").unwrap_or_default();
+        let certificates = base::certificates(path, "").unwrap_or_default();
         hosts.extend(
             certificates
                 .iter()
                 .take(1)
-                .flat_map(|it| door::host_names(it)),
+                .flat_map(|it| base::host_names(it)),
         );
     }
     let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();

@@ -177,7 +177,7 @@ impl Names {
             "host" => {
                 let address = value.split_once("://").map_or(value, |it| it.1);
                 let address = address.rsplit('@').next().unwrap_or(address);
-                match door::parse_address(address) {
+                match base::parse_address(address) {
                     Ok((host, _)) => self.add(kind, &host),
                     Err(_) => self.add(kind, address),
                 }

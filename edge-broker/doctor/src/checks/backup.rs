@@ -19,7 +19,7 @@ pub fn check(subject: &Subject) -> Line {
         State::Hidden => Line::skipped(CHECK, "the gateway runs as another user"),
         _ if !subject.data.join("identity").exists() => Line::ok(CHECK, "nothing is stored yet"),
         _ if has_others => Line::ok(CHECK, "the other gateways of the site have a copy"),
-        _ => judge(last, door::wall_ms(), &command),
+        _ => judge(last, base::wall_ms(), &command),
     }
 }
 

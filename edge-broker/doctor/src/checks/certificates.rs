@@ -56,8 +56,8 @@ fn expiry_matters(key: &str) -> bool {
 }
 
 fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option<Certificate> {
-    let all = expiry_matters(key).then(|| door::certificates(path, key).ok())??;
-    let ends = all.iter().filter_map(|one| door::expiry(one));
+    let all = expiry_matters(key).then(|| base::certificates(path, key).ok())??;
+    let ends = all.iter().filter_map(|one| base::expiry(one));
     let section = key.strip_suffix(".cert_file");
     // A chain fails as soon as any of its certificates expires, and a CA bundle only when all have.
     let expiry = if section.is_some() {
@@ -69,13 +69,13 @@ fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option
     let listener = listeners.find(|it| Some(&*it.section) == section);
     let file = Path::new(path);
     let is_generated = file.ends_with("server.crt") && file.with_file_name("ca.key").exists();
-    let folder = door::shell_word(file.parent()?.display());
+    let folder = settings::shell_word(file.parent()?.display());
     Some(Certificate {
         key: key.to_owned(),
         path: path.to_owned(),
         expiry_ms: expiry.end_ms,
         notice_ms: expiry.notice_ms,
-        names: door::host_names(all.first()?),
+        names: base::host_names(all.first()?),
         listener: listener.filter(|_| !is_uplink_key(key)).cloned(),
         renewal: is_generated.then(|| subject.command(&format!("certificate --out {folder}"))),
     })
@@ -101,7 +101,9 @@ fn judge(certificate: &Certificate, now_ms: i64, own_addresses: &[IpAddr]) -> Li
         }
         if let Some((problem, host)) = name_problem(names, listener, own_addresses) {
             (outcome, detail) = (outcome.max(Outcome::Warn), format!("{detail}; {problem}"));
-            flag = host.map_or(flag, |host| format!(" --name {}", door::shell_word(host)));
+            flag = host.map_or(flag, |host| {
+                format!(" --name {}", settings::shell_word(host))
+            });
         }
     }
     let fix = match (outcome, &certificate.renewal) {
@@ -122,13 +124,13 @@ fn name_problem(
         Some(domain) => (host.split_once('.')).is_some_and(|it| it.1.eq_ignore_ascii_case(domain)),
         None => name.eq_ignore_ascii_case(host),
     };
-    if let Ok((host, _)) = door::parse_address(&listener.advertised) {
+    if let Ok((host, _)) = base::parse_address(&listener.advertised) {
         let is_lacking = !names.iter().any(|name| covers(name, &host));
         return is_lacking.then(|| (format!("it lacks the advertised {host}"), Some(host)));
     }
     let public: Vec<&String> = names
         .iter()
-        .filter(|name| !door::is_loopback(name))
+        .filter(|name| !base::is_loopback(name))
         .collect();
     let addresses: Vec<IpAddr> = public.iter().flat_map(|name| name.parse()).collect();
     let problem = if names.is_empty() {
@@ -153,7 +155,7 @@ mod tests {
     fn line(days: i64, names: &str, address: &str, advertised: &str) -> Line {
         let certificate = Certificate {
             expiry_ms: days * 86_400_000,
-            notice_ms: door::NOTICE_MS_MAX,
+            notice_ms: base::NOTICE_MS_MAX,
             names: names.split_whitespace().map(String::from).collect(),
             listener: Some(Listener {
                 address: address.into(),

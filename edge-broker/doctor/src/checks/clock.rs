@@ -12,7 +12,7 @@ const FIX: &str = "let the machine reach a time server (UDP port 123), and switc
 
 /// Checks the clock of this process.
 pub fn check() -> Line {
-    let now_ms = door::wall_ms();
+    let now_ms = base::wall_ms();
     judge(
         now_ms,
         machine::clock_trust(now_ms),

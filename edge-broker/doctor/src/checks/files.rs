@@ -60,7 +60,7 @@ fn denied(key: &str, path: &str, user: &User) -> Line {
         false => format!(
             "let that user enter its folder, and: sudo chown {} {}",
             user.name,
-            door::shell_word(path)
+            settings::shell_word(path)
         ),
     };
     let detail = format!("user {} may not read {key}: {path}", user.name);
@@ -85,8 +85,8 @@ fn judge(findings: FileFindings, files: &[(String, String)], reported: &[&str]) 
         let path = files.iter().find(|(named, _)| *named == key);
         let path = path.map_or("", |(_, path)| path);
         // In a container, a chmod alone would make the file unreadable.
-        let fix = match key.ends_with(".key_file") && door::is_exposed(path) && !door::is_image() {
-            true => format!("sudo chmod 600 {}", door::shell_word(path)),
+        let fix = match key.ends_with(".key_file") && base::is_exposed(path) && !base::is_image() {
+            true => format!("sudo chmod 600 {}", settings::shell_word(path)),
             false => format!("correct the file, or name another one in {key}"),
         };
         unusable(&key, path, message, fix)

@@ -97,7 +97,11 @@ fn first_inaccessible(data: &Path, user: &User) -> Option<(PathBuf, u32)> {
 }
 
 fn judge_folder(data: &Path, folder: &Folder, user: &User) -> Line {
-    let (shown, argument, name) = (data.display(), door::shell_word(data.display()), &user.name);
+    let (shown, argument, name) = (
+        data.display(),
+        settings::shell_word(data.display()),
+        &user.name,
+    );
     let (detail, fix) = match folder {
         Folder::Usable => return Line::ok(FOLDER, format!("user {name} can use {shown}")),
         Folder::Missing => return Line::ok(FOLDER, format!("the first start makes {shown}")),
@@ -161,7 +165,7 @@ fn hidden(subject: &Subject, user: &User) -> Line {
             format!("{data} belongs to {owner}, and is closed to {name}"),
             format!(
                 "if {name} is to run the gateway: sudo chown -R {name} {}/",
-                door::shell_word(&data)
+                settings::shell_word(&data)
             ),
         ),
         Err(_) => Line::skipped(FOLDER, "it belongs to another user"),
@@ -201,7 +205,7 @@ impl Space {
 
 /// The remedy for a full filesystem. `flag` tells `du` what to count.
 fn cleanup_advice(folder: &Path, flag: &str) -> String {
-    let folder = door::shell_word(folder.display());
+    let folder = settings::shell_word(folder.display());
     let top = format!("\"$(df --output=target {folder} | tail -n 1)\"");
     format!("delete other files; the largest: sudo du -x {flag} -d 2 {top}")
 }

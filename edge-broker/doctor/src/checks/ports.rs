@@ -44,7 +44,7 @@ fn or_ok(faults: Vec<Line>, check: &str, detail: String) -> Vec<Line> {
 }
 
 fn judge_running(listeners: &[Listener], doors: &Doors) -> Vec<Line> {
-    let port = |address: &str| door::parse_address(address).map_or(0, |(_, port)| port);
+    let port = |address: &str| base::parse_address(address).map_or(0, |(_, port)| port);
     let (mut open, mut faults) = (Vec::new(), Vec::new());
     for listener in listeners {
         let addresses = match listener.door {
@@ -89,8 +89,8 @@ fn cannot_bind(listener: &Listener, why: &str, fix: &str) -> Line {
 /// gateway starting at the same moment would find it taken.
 fn bind_problem(listener: &Listener) -> Option<Line> {
     let key = &listener.key;
-    let (host, port) = door::parse_address(&listener.address).ok()?;
-    let addresses = door::resolve(&host, port).unwrap_or_default();
+    let (host, port) = base::parse_address(&listener.address).ok()?;
+    let addresses = base::resolve(&host, port).unwrap_or_default();
     let is_foreign = |at: &SocketAddr| {
         let bound = UdpSocket::bind((at.ip(), 0));
         bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)

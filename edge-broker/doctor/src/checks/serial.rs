@@ -103,7 +103,7 @@ fn judge(path: &str, port: Option<&Port>, user: &User) -> Line {
 
 /// The remedy for a port that the gateway's user may not open.
 fn permission_fix(port: &Port, user: &User) -> String {
-    let device = door::shell_word(port.device.display());
+    let device = settings::shell_word(port.device.display());
     match &port.group {
         Some(group) if user.is_service => format!(
             "run sudo systemctl edit edge-broker, enter SupplementaryGroups={group} below \

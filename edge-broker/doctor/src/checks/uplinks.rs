@@ -28,7 +28,7 @@ pub fn check(
         let site = settings.configuration.topics();
         let timeout = until.saturating_duration_since(Instant::now());
         let checking = Box::pin(check::check(uplink, &site));
-        match smol::block_on(door::within(timeout, checking)) {
+        match smol::block_on(base::within(timeout, checking)) {
             Some(checked) => {
                 let has_delivered = subject.report().is_some_and(|it| has_delivered(name, it));
                 judge(&checked, has_delivered, &details_hint(name, subject))
@@ -90,7 +90,7 @@ fn connected(uplink: &UplinkConfig, forward: &Forward) -> Line {
 }
 
 fn details_hint(name: &str, subject: &Subject) -> String {
-    let command = subject.command(&format!("uplink check {}", door::shell_word(name)));
+    let command = subject.command(&format!("uplink check {}", settings::shell_word(name)));
     format!("see every step: {command}")
 }
 

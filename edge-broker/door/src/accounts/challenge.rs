@@ -12,11 +12,11 @@
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
+use base::random;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Access, Accounts, Denied, Login, Tables, Why, shorten};
-use crate::random;
 use crate::rights::{Origin, Proof};
 use crate::scram::{DRAWN_ITERATIONS, Hash, Verifier, field};
 

@@ -10,13 +10,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use base::{background, random};
 use ring::hmac;
 use smol::lock::Semaphore;
 
 use super::Why;
 use crate::limits::Allowance;
 use crate::passwords::Stored;
-use crate::{background, random};
 
 /// The checker for passwords with a slow hash.
 pub(super) struct SlowChecker {

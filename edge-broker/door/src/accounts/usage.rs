@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Instant;
 
+use base::lock;
 use serde::{Deserialize, Serialize};
 
 use super::Tables;
-use crate::lock;
 use crate::quota::{Bucket, Cost, Flow, Limit, Quota, Turn};
 
 /// How long a client still counts as throttled after its last wait.

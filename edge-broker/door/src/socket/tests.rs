@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use base::{spawn, within};
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::EMPTY_TIME_MAX;
-use crate::{Stream, spawn, within};
+use crate::Stream;
 
 fn pair() -> (Stream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -2,10 +2,10 @@
 
 use std::io;
 
+use base::pki::words::{Fault, describe, tls_error};
 use rustls::{CertificateError, Error};
 
 use crate::Refused;
-use crate::pki::words::{Fault, describe, tls_error};
 
 const UNTRUSTED: &str = "the client does not trust the certificate of this gateway: give it the \
                          file of the authority (ca.crt), and connect by a name or address that \

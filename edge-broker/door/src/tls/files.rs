@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use base::certificate::{Expiry, expiry, not_after, server_names};
+use base::pki::{self, Identity, TlsVersion, Trust};
+use base::{Stamp, certificates, ciphers};
 use rustls::ServerConfig;
 use rustls::crypto::ring::Ticketer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-
-use crate::certificate::{Expiry, expiry, not_after, server_names};
-use crate::pki::{self, Identity, TlsVersion, Trust};
-use crate::{Stamp, certificates, ciphers};
 
 /// The most that encryption adds to a record: the nonce and the tag of AES-GCM in TLS 1.2.
 const CIPHER_BYTES: usize = 24;

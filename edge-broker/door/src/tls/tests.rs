@@ -8,6 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use base::common_name;
 use futures_rustls::TlsConnector;
 use futures_rustls::client::TlsStream;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -20,7 +21,6 @@ use smol::future::zip;
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::common_name;
 
 pub(crate) type Socket = Async<TcpStream>;
 
@@ -107,7 +107,7 @@ impl Plant {
     ) -> TlsConnector {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(
-            crate::certificates(self.path("ca.crt").to_str().unwrap(), "").unwrap(),
+            base::certificates(self.path("ca.crt").to_str().unwrap(), "").unwrap(),
         );
         connector(roots, own, version)
     }
@@ -118,7 +118,7 @@ fn connector(
     own: Option<&Issued>,
     version: &'static SupportedProtocolVersion,
 ) -> TlsConnector {
-    let provider = crate::ciphers::provider();
+    let provider = base::ciphers::provider();
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
         .unwrap()

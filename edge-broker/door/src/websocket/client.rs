@@ -2,6 +2,7 @@
 
 use std::io;
 
+use base::random;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -9,7 +10,6 @@ use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::frames::Role;
 use super::upgrade::accept_key;
 use super::{REQUEST_BYTES_MAX, REQUEST_END, WebSocket};
-use crate::random;
 
 const NO_HTTP: UpgradeError = UpgradeError::Invalid("the answer is not HTTP");
 

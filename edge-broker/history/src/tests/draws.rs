@@ -100,7 +100,7 @@ impl Writer {
             true => partition("state", 0),
             false => partition("mqtt", topic.len() as u32 % 3),
         };
-        let mut record = published(&topic, &payload, door::wall_ms());
+        let mut record = published(&topic, &payload, base::wall_ms());
         match self.random.u8(..40) {
             0 => record.headers.insert(0, header(headers::RULE, "thin")),
             1 => record.headers.insert(1, header(headers::ONLY_FOR, "panel")),
@@ -129,7 +129,7 @@ impl Writer {
                 topic = format!("old/{}", self.random.u8(..5));
             }
             let ahead_ms = self.random.i64(-10_000_000..1_000_000) / 100_000 * 100_000 + 50_000;
-            let mut record = published(&topic, &payload, door::wall_ms() + ahead_ms);
+            let mut record = published(&topic, &payload, base::wall_ms() + ahead_ms);
             record.headers = vec![record.headers.remove(0), header(headers::IMPORTED, "")];
             builder.push(&record);
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use door::lock;
+use base::lock;
 use edge_site::{CommittedFrame, TopicPartition};
 
 use super::Update;

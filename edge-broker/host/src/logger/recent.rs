@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Mutex;
 
-use door::lock;
+use base::lock;
 use serde::{Deserialize, Serialize};
 
 const LINES_MAX: usize = 500;

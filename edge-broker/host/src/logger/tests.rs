@@ -41,7 +41,7 @@ fn the_name_in_a_line_is_the_key_for_its_package_alone() {
         ("mqtt_door::session", "mqtt"),
         ("kafka_door", "kafka"),
         ("device_door::client", "device"),
-        ("door::pki", "door"),
+        ("door::tls", "door"),
         ("bridge::driver", "bridge"),
         ("cloud_sync::driver", "cloud_sync"),
         ("membership::join", "membership"),

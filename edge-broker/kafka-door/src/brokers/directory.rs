@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use door::parse_address;
+use base::parse_address;
 use serde::{Deserialize, Serialize};
 
 use super::networks::Network;

@@ -131,7 +131,7 @@ impl std::fmt::Display for Resource<'_> {
             Resource::Transaction(id) => ("publish", "transaction/", id),
             Resource::Cluster => ("publish", "cluster", ""),
         };
-        let right = door::shell_word(format!("$kafka/{kind}{name:.249}"));
+        let right = settings::shell_word(format!("$kafka/{kind}{name:.249}"));
         write!(out, "--{flag} {right}")
     }
 }

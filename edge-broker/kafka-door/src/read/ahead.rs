@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use door::{Signal, background, within};
+use base::{Signal, background, within};
 use kafka_wire::RecordBatch;
 use smol::Task;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::{
     Refused, TOPIC_SETTINGS, Topic, TopicConfig, TopicError, check_partitions, check_topic_name,
 };

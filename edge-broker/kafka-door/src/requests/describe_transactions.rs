@@ -1,6 +1,6 @@
 //! DescribeTransactions: the producer, phase and partitions of transactional ids.
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::state::{State, Transaction, TransactionPhase};
 use kafka_wire::protocol::describe_transactions_response::{TopicData, TransactionState};
 use kafka_wire::protocol::{

@@ -13,9 +13,9 @@ mod denied;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::within;
 use bytes::Bytes;
 use door::quota::{Cost, Flow};
-use door::within;
 use edge_site::{FetchSession, TopicPartition, Wanted};
 use kafka_wire::RecordBatch;
 use kafka_wire::protocol::{

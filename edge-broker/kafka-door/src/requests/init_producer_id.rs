@@ -33,7 +33,7 @@ async fn init(
 ) -> Result<ProducerEpoch, ErrorCode> {
     // Use the system's generator, because one seeded from the clock would repeat after each boot in
     // 1970.
-    let bits = door::random().map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+    let bits = base::random().map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     let fresh_id = (u64::from_be_bytes(bits) >> (u64::BITS - ID_BITS)).cast_signed();
     let Some(transactional_id) = request.transactional_id else {
         return Ok(ProducerEpoch {

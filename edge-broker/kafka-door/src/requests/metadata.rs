@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::within;
+use base::within;
 use edge_site::{Topic, check_topic_name};
 use kafka_wire::protocol::{
     ErrorCode, KafkaString, MetadataRequest, MetadataRequestTopic, MetadataResponse,

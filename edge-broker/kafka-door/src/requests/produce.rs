@@ -12,10 +12,11 @@ mod stream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::{tick, wall_ms};
 use bytes::{Buf, Bytes, BytesMut};
 use door::accounts::Access;
 use door::quota::{Cost, Flow};
-use door::{rights, tick, wall_ms};
+use door::rights;
 use edge_site::{AckLevel, AppendRequest, Goal, LossCause, Site, Ticket, Topic, TopicPartition};
 use kafka_wire::protocol::{
     ApiKey, BatchIndexAndErrorMessage, ErrorCode, KafkaString, Message, PartitionProduceData,

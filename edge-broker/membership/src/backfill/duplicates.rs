@@ -10,7 +10,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use door::lock;
+use base::lock;
 use edge_site::state::State;
 use edge_site::{Site, TopicPartition};
 use host::failure::Failure;

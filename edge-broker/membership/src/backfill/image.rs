@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use door::background;
+use base::background;
 use edge_site::{OnDamage, RecordView, Site, TopicPartition};
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use door::within;
+use base::within;
 use edge_site::{CommittedFrame, LogPosition, TopicPartition};
 
 use crate::hub::Hub;

@@ -97,7 +97,7 @@ impl Broker {
         // Import the sessions concurrently, so that the writes are batched.
         let adopting = sessions.into_iter().map(|(client, imported)| {
             let hub = hub.clone();
-            door::spawn(async move { import_session(&hub, client, imported).await })
+            base::spawn(async move { import_session(&hub, client, imported).await })
         });
         let adopting: Vec<_> = adopting.collect();
         let mut outcomes = Vec::with_capacity(adopting.len());

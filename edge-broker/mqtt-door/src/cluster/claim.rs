@@ -13,8 +13,8 @@
 
 use std::time::Duration;
 
+use base::within;
 use bytes::Bytes;
-use door::within;
 use edge_site::state::{ClientChange, SessionStart};
 use edge_site::{AckLevel, AppendRequest, Change, Refused};
 use smol::future::or;

@@ -62,7 +62,7 @@ async fn drop_outdated_copies(hub: &Arc<Hub>, has_claims: bool) {
     let clients = hub.sessions.doubtful_clients();
     for chunk in clients.chunks(CHECKED_AT_ONCE) {
         let spawn =
-            |client: &Bytes| door::spawn(drop_if_outdated(hub.clone(), client.clone(), has_claims));
+            |client: &Bytes| base::spawn(drop_if_outdated(hub.clone(), client.clone(), has_claims));
         for task in chunk.iter().map(spawn).collect::<Vec<_>>() {
             task.await;
         }

@@ -80,7 +80,7 @@ async fn await_missed(hub: &Hub) {
 
 async fn check_all(hub: &Arc<Hub>, clients: &[Bytes], round: u64) {
     for chunk in clients.chunks(CHECKED_AT_ONCE) {
-        let spawn = |client_id: &Bytes| door::spawn(check(hub.clone(), client_id.clone(), round));
+        let spawn = |client_id: &Bytes| base::spawn(check(hub.clone(), client_id.clone(), round));
         for task in chunk.iter().map(spawn).collect::<Vec<_>>() {
             task.await;
         }

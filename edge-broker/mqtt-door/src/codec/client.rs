@@ -221,7 +221,7 @@ fn properties(packet: &mut Walk) -> Result<ServerProperties, Violation> {
             31 => {
                 let text = String::from_utf8_lossy(walk.binary()?);
                 let text: String = text.chars().take(TEXT_CHARS_MAX).collect();
-                found.text = Some(door::escape(&text).into_owned());
+                found.text = Some(base::escape(&text).into_owned());
             }
             33 => found.receive_maximum = Some(walk.u16()?.max(1)),
             36 => found.only_qos_0 = walk.u8()? == 0,

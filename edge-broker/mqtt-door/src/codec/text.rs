@@ -24,7 +24,7 @@ fn is_printable_ascii(text: &[u8]) -> bool {
 }
 
 fn is_accepted_unicode(text: &[u8]) -> bool {
-    str::from_utf8(text).is_ok_and(|text| !text.contains(door::is_refused_in_mqtt))
+    str::from_utf8(text).is_ok_and(|text| !text.contains(base::is_refused_in_mqtt))
 }
 
 impl Publish {

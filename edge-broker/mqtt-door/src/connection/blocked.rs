@@ -5,7 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::{LossCause, Refused, Ticket, TopicError};
 use smol::channel::Receiver;
 

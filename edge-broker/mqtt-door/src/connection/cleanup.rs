@@ -209,7 +209,7 @@ impl Cleanup {
                 let _ = append.outcome(&self.hub.retained).await;
             }
         };
-        door::within(OUTCOMES_TIMEOUT, outcomes).await;
+        base::within(OUTCOMES_TIMEOUT, outcomes).await;
     }
 
     /// Brings the session in line with the messages and changes that the log has stored, because a
@@ -263,7 +263,7 @@ impl PersistentSession {
             return append.outcome(&hub.retained).await;
         }
         let left = until.saturating_duration_since(Instant::now());
-        let outcome = door::within(left, append.outcome(&hub.retained)).await;
+        let outcome = base::within(left, append.outcome(&hub.retained)).await;
         outcome.unwrap_or(Err(Refused::Unknown))
     }
 
@@ -347,7 +347,7 @@ impl<S> Drop for Connection<S> {
                  about a panic describes; the client must send its unacknowledged messages again",
                 name(&cleanup.client_id)
             );
-            door::spawn(cleanup.settle()).detach();
+            base::spawn(cleanup.settle()).detach();
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use door::{linger, within};
+use base::within;
+use door::linger;
 
 use super::{Connection, Transport, lost};
 use crate::codec::packet::Reason;
@@ -70,7 +71,7 @@ impl<S: Transport> Connection<S> {
         }
         let will = self.protocol.take_will()?;
         let (hub, client_id) = (self.hub.clone(), self.protocol.client_id().clone());
-        Some(door::spawn(async move {
+        Some(base::spawn(async move {
             send_will(&hub, will, &client_id).await;
         }))
     }

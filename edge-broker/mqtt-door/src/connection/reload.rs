@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::within;
 use door::accounts::{Access, QuotaLease};
 use door::rights::Realm;
-use door::{Anonymous, Listener, within};
+use door::{Anonymous, Listener};
 
 use super::{Connection, Transport};
 use crate::codec::packet::{Limit, Reason};

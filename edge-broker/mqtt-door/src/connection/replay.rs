@@ -11,8 +11,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use base::background;
 use bytes::Bytes;
-use door::background;
 use door::rights::is_history_name;
 use edge_site::Held;
 use history::{Chunk, Feed, Found, Replay, Stopping};
@@ -84,7 +84,7 @@ async fn read(mut feed: Box<Feed>) -> Read {
 
 impl Reader {
     fn open(hub: &Hub, filter: &Bytes, subscription_id: Option<u32>) -> Option<Reader> {
-        let replay = Replay::parse(filter, door::wall_ms()).ok()?;
+        let replay = Replay::parse(filter, base::wall_ms()).ok()?;
         let (history, prefix) = (hub.history.clone(), replay.prefix.clone());
         let first = async move { read(Box::new(Feed::open(&history, &replay).await?)).await };
         let mut place = Held::of(&hub.replays);

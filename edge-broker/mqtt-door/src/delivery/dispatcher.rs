@@ -20,8 +20,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::Signal;
 use bytes::Bytes;
-use door::{Signal, filters_overlap};
+use door::filters_overlap;
 use edge_site::{
     CommittedFrame, FrameReadError, FrameReader, LogPosition, RecordBatch, TopicId, TopicPartition,
     TopicTable,
@@ -67,7 +68,7 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
             if !hub.spool.is_ahead() {
                 pending::<()>().await;
             }
-            door::tick::next().await;
+            base::tick::next().await;
             Work::PassLogged
         };
         is_running = match or(grown, or(next, tick)).await {

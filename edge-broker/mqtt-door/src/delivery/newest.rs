@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::lock;
+use base::lock;
 use edge_site::state::Resent;
 use edge_site::{CommittedFrame, FrameReadError, Held, LogPosition, TopicPartition};
 use smol::channel::bounded;

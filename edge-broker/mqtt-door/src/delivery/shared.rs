@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use door::lock;
+use base::lock;
 use edge_site::{Held, LossCause};
 
 use crate::delivery::catch_up::{CatchUp, CatchUpStep, SpoolReader};
@@ -95,7 +95,7 @@ async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
 async fn review_unreadable(hub: &Hub, group: &Group) {
     loop {
         until(|_| group.has_unreadable()).await;
-        door::within(REVIEW_INTERVAL, until(|_| group.stall() == (true, true))).await;
+        base::within(REVIEW_INTERVAL, until(|_| group.stall() == (true, true))).await;
         Box::pin(review(hub, group)).await;
         if hub.sessions.are_shared() && !group.has_reader() {
             // Another gateway may have a member that can use them.

@@ -4,8 +4,9 @@
 
 use std::sync::{Arc, Mutex};
 
+use base::lock;
 use door::limits::Allowance;
-use door::{AddressPermit, AddressPermits, lock};
+use door::{AddressPermit, AddressPermits};
 
 use super::peer::Peer;
 use crate::codec::packet::{Limit, Violation};

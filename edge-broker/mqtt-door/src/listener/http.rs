@@ -21,9 +21,10 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
+use base::within;
 use bytes::{Buf, Bytes, BytesMut};
 use door::rights::{Action, Resource};
-use door::{Anonymous, Refused, Stream, linger, within};
+use door::{Anonymous, Refused, Stream, linger};
 use smol::future::{or, yield_now};
 use smol::io::AsyncWriteExt;
 
@@ -265,7 +266,7 @@ impl PendingConnection<Stream> {
                 body: message.publish.payload.clone(),
                 // A QoS 0 message has no timestamp until it is stored.
                 modified_ms: Some(match message.stored_ms {
-                    0 => door::wall_ms(),
+                    0 => base::wall_ms(),
                     stored_ms => stored_ms,
                 }),
                 origin: None,

@@ -72,7 +72,7 @@ async fn await_predecessors(hub: &Hub, client_id: &Bytes, quota: &QuotaLease) ->
             smol::Timer::after(HUNG_UP_POLL).await;
         }
     };
-    door::within(PREDECESSORS_WAIT, are_gone).await.is_some()
+    base::within(PREDECESSORS_WAIT, are_gone).await.is_some()
 }
 
 impl<S: Transport> PendingConnection<S> {

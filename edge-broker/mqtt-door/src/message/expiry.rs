@@ -9,7 +9,7 @@
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::Site;
 
 use crate::message::Delivery;

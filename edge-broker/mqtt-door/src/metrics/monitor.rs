@@ -3,9 +3,9 @@
 use std::sync::Mutex;
 use std::time::Instant;
 
+use base::lock;
 use door::departures::Departures;
 use door::limits::{Penalties, SaidLately};
-use door::lock;
 use door::rates::Rates;
 
 use super::Counters;

@@ -18,7 +18,7 @@ use crate::hub::Hub;
 pub(crate) async fn repeat_births(hub: Arc<Hub>) {
     loop {
         for topic in hub.wills.judge.requested_births().await {
-            door::spawn(repeat(hub.clone(), topic)).detach();
+            base::spawn(repeat(hub.clone(), topic)).detach();
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) fn correct_subscribers(hub: &Arc<Hub>) {
             correct(&hub, &topic, discarded).await;
         }
     };
-    door::spawn(correct_all).detach();
+    base::spawn(correct_all).detach();
 }
 
 async fn correct(hub: &Hub, topic: &[u8], discarded: Digest) {

@@ -6,7 +6,7 @@ mod append;
 use std::sync::Arc;
 use std::time::Duration;
 
-use door::{lock, wall_ms};
+use base::{lock, wall_ms};
 use edge_site::{Held, Refused, TopicError};
 use smol::future::or;
 
@@ -64,7 +64,7 @@ pub(crate) async fn run(hub: Arc<Hub>) {
         let is_empty = hub.presence.table().is_empty();
         match is_empty {
             true => changed.await,
-            false => or(changed, door::tick::next()).await,
+            false => or(changed, base::tick::next()).await,
         }
     }
 }

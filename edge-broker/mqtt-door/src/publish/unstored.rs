@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use base::wall_ms;
 use bytes::Bytes;
-use door::wall_ms;
 use edge_site::{AckLevel, AppendRequest};
 
 use crate::codec::packet::{Publish, QoS};

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::wall_ms;
 use bytes::Bytes;
-use door::wall_ms;
 use edge_site::{LossCause, Refused};
 
 use super::large::raise_retained_limit;
@@ -99,7 +99,7 @@ fn set_failing(hub: &Hub, is_failing: bool) {
 /// Follows the state of the disk. Never returns.
 pub(crate) async fn watch_disk(hub: Arc<Hub>) {
     loop {
-        door::tick::next().await;
+        base::tick::next().await;
         hub.disk.configure(&hub.config.get().mqtt);
         let is_suspect = hub.disk.is_failing() || hub.disk.may_go_on() && !hub.site.has_space();
         if is_suspect && let Some(is_failing) = hub.disk.probe().await {
@@ -111,7 +111,7 @@ pub(crate) async fn watch_disk(hub: Arc<Hub>) {
 /// Writes the retained values that the disk has refused, once it takes them. Never returns.
 pub(crate) async fn write_retained(hub: Arc<Hub>) {
     loop {
-        door::tick::next().await;
+        base::tick::next().await;
         if hub.retained.index().has_unwritten() && hub.disk.probe().await == Some(false) {
             while write_some(&hub).await == Some(true) {}
         }

@@ -15,8 +15,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use base::{lock, wall_ms};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use door::{lock, wall_ms};
 use edge_site::{Compression, LossCause, RecordBatch, Site, Unpacked};
 use kafka_wire::BatchBuilder;
 

@@ -12,8 +12,8 @@
 
 use std::sync::atomic::Ordering;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::{
     AckLevel, AppendRequest, COMPACTED_PERCENT_MAX, ClockTrust, CompactedFill, LossCause, Refused,
     Topic,
@@ -134,7 +134,7 @@ impl Retained {
     pub(crate) async fn maintain(&self) {
         let expire = async {
             loop {
-                door::tick::next().await;
+                base::tick::next().await;
                 self.expiry.watch(&self.monitor);
                 while self.expire() {
                     smol::future::yield_now().await;

@@ -36,7 +36,7 @@ impl Retained {
     pub(crate) async fn await_missed(&self) {
         if self.site.missed_after().is_some() && self.site.has_leader() {
             let released = self.site.await_deliverable(self.site.committed_index());
-            door::within(MISSED_WAIT, released).await;
+            base::within(MISSED_WAIT, released).await;
         }
     }
 

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use door::lock;
+use base::lock;
 use edge_site::state::RetainedBy;
 use edge_site::{OnDamage, Piece, ReadError, RecordBatch};
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::{AckLevel, AppendRequest, RecordParts, TopicPartition, Unpacked};
 
 use super::Retained;
@@ -103,7 +103,7 @@ impl Retained {
         }
         let mut contact_since_ms = self.site_ms();
         loop {
-            door::tick::next().await;
+            base::tick::next().await;
             self.check_site().await;
             if !self.are_all_in_contact() {
                 contact_since_ms = self.site_ms();

@@ -21,7 +21,7 @@ impl Retained {
                 smol::Timer::after(DISPATCH_POLL).await;
             }
         };
-        door::within(DISPATCH_TIMEOUT, dispatched).await
+        base::within(DISPATCH_TIMEOUT, dispatched).await
     }
 
     /// Applies a proposal to the index and marks it as dispatched. It is called before delivery.

@@ -5,8 +5,8 @@
 
 use std::fmt::Display;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use routes::Routes;
 
 use super::Router;

@@ -3,8 +3,9 @@
 
 use std::collections::HashMap;
 
+use base::lock;
 use bytes::Bytes;
-use door::{filters_overlap, lock};
+use door::filters_overlap;
 use edge_site::{COMMANDS_SENDER, COMMANDS_TOPIC, LossCause, Refused, TopicPartition};
 
 use super::Router;

@@ -12,8 +12,8 @@ use std::collections::hash_map::Entry;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::Change;
 use edge_site::state::ClientChange;
 use smol::channel::{Receiver, Sender, bounded};
@@ -28,7 +28,7 @@ pub(crate) struct Claims {
     /// Wakes `next_round` after an invalidation.
     wakeup: (Sender<()>, Receiver<()>),
     /// Clients that are locked, each with the signal of its release.
-    locked: Mutex<HashMap<Bytes, Arc<door::Signal>>>,
+    locked: Mutex<HashMap<Bytes, Arc<base::Signal>>>,
     /// Whether the log has everything that this gateway submitted before it restarted.
     is_in_sync: AtomicBool,
     /// Whether the site is known to have epochs.

@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use base::lock;
 use bytes::Bytes;
 use door::limits::Takeovers;
-use door::lock;
 use edge_site::{Held, Pressure, Site};
 use smol::lock::Semaphore;
 
@@ -137,9 +137,9 @@ struct Client {
     /// The takeovers of this client id, including those before this connection.
     takeovers: Takeovers,
     /// Signalled when the connection's task has ended.
-    ended: Arc<door::Signal>,
+    ended: Arc<base::Signal>,
     /// The `ended` signal of the earlier connection, while this one is waiting for it.
-    waits_for: Option<Arc<door::Signal>>,
+    waits_for: Option<Arc<base::Signal>>,
 }
 
 /// Why there is no slot for a client.
@@ -158,7 +158,7 @@ pub(crate) struct Registered {
     number: u64,
     pub(crate) peer: SocketAddr,
     pub(crate) signal_slot: Arc<SignalSlot>,
-    ended: Arc<door::Signal>,
+    ended: Arc<base::Signal>,
     /// As in its [`Footprint`].
     pub(crate) layers: usize,
     _footprint: Held,
@@ -231,7 +231,7 @@ impl Clients {
         let (registered, older_ended) = self.enter(client_id, peer, footprint)?;
         if let Some(older_ended) = older_ended {
             let either = smol::future::or(registered.signal_slot.signalled(), older_ended.given());
-            door::within(TAKE_OVER_WAIT, either).await;
+            base::within(TAKE_OVER_WAIT, either).await;
         }
         match self.begin(&registered) {
             true => Ok(registered),
@@ -245,7 +245,7 @@ impl Clients {
         let Some((older, ended)) = lock(&self.connected).get(client_id).map(signals_of) else {
             return;
         };
-        door::within(LAST_READ_WAIT, ended.given()).await;
+        base::within(LAST_READ_WAIT, ended.given()).await;
         if older.is_draining.load(Ordering::Relaxed) {
             ended.given().await;
         }
@@ -258,8 +258,8 @@ impl Clients {
         client_id: &Bytes,
         peer: SocketAddr,
         footprint: Footprint,
-    ) -> Result<(Registered, Option<Arc<door::Signal>>), NoSlot> {
-        let ended = Arc::<door::Signal>::default();
+    ) -> Result<(Registered, Option<Arc<base::Signal>>), NoSlot> {
+        let ended = Arc::<base::Signal>::default();
         let (number, signal_slot) = (self.next_id(), Arc::<SignalSlot>::default());
         let mut clients = lock(&self.connected);
         let held = self.admit(&clients, client_id, footprint.bytes);
@@ -395,7 +395,7 @@ impl Clients {
         &self,
         client_id: &Bytes,
         signal: Signal,
-    ) -> Option<Arc<door::Signal>> {
+    ) -> Option<Arc<base::Signal>> {
         let clients = lock(&self.connected);
         let client = clients.get(client_id).filter(|one| one.mailbox.is_some())?;
         if signal != Signal::Outdated {

@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::Held;
 use edge_site::heap::slot_bytes;
 use edge_site::state::ClientSession;

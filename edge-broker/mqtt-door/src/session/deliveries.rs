@@ -8,8 +8,8 @@
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::state::{ClientChange, DeliveryChange, SpoolReceipt, SpooledWills};
 use edge_site::{AckLevel, AppendRequest, Change};
 

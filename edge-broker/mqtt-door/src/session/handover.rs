@@ -6,8 +6,8 @@
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::state::{Acknowledged, ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket};
 use smol::channel::bounded;

@@ -5,8 +5,8 @@
 
 use std::collections::hash_map::Entry;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused};
 

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 
 use super::{Away, SessionStore, string};
 use crate::position::progress::Progress;

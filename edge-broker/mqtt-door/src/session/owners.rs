@@ -62,7 +62,7 @@ impl SessionStore {
         self.site.note_client(&string(client_id), owner);
         if is_bound && who.user().is_some() && before.owner.as_ref() != Some(who) {
             // After a timeout, the change is still stored once the log accepts writes again.
-            let _ = door::within(END_TIMEOUT, self.commit_changes(Vec::new())).await;
+            let _ = base::within(END_TIMEOUT, self.commit_changes(Vec::new())).await;
         }
     }
 

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::state::{
     Acknowledged, ClientChange, ClientSession, Clients, RetainedBy, Subscribed,
 };

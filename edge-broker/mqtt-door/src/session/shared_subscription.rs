@@ -12,8 +12,8 @@ mod stored;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{LossCause, Refused};
 
@@ -185,7 +185,7 @@ impl SessionStore {
             }
             self.stop_watching(group);
             let over = until(|cx| group.is_over(cx));
-            if door::within(CLAIM_INTERVAL, over).await.is_some() {
+            if base::within(CLAIM_INTERVAL, over).await.is_some() {
                 return false;
             }
         }

@@ -20,8 +20,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::{
     CommittedFrame, FrameReadError, LogPosition, LossCause, Site, TopicId, TopicPartition,
 };
@@ -312,7 +312,7 @@ impl SessionStore {
             }
             self.count_unread().await;
             let woken = async { self.unread.wakeup.1.recv().await.unwrap_or_default() };
-            smol::future::or(woken, door::tick::next()).await;
+            smol::future::or(woken, base::tick::next()).await;
         }
     }
 

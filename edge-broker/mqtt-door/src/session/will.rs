@@ -22,9 +22,9 @@ mod judge;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
+use base::{lock, wall_ms};
 use bytes::Bytes;
 use door::accounts::Identity;
-use door::{lock, wall_ms};
 use edge_site::{
     AckLevel, AppendRequest, Held, OnDamage, RecordParts, RecordView, Site, Topic, TopicError,
     TopicPartition,

@@ -8,7 +8,7 @@ use std::hash::BuildHasher;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use door::lock;
+use base::lock;
 
 use crate::message::{Message, MqttRecord};
 

@@ -583,7 +583,7 @@ impl Mailbox {
 
     /// Locks the contents for the mailbox's owner.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Contents> {
-        door::lock(&self.contents)
+        base::lock(&self.contents)
     }
 }
 

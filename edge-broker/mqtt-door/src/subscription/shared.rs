@@ -23,9 +23,9 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Waker};
 
+use base::lock;
 use bytes::Bytes;
 use door::accounts::Access;
-use door::lock;
 use door::rights::{Action, Resource, Rights};
 use edge_site::Held;
 use edge_site::LogPosition;

@@ -5,7 +5,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use door::{filter_matches, lock};
+use base::lock;
+use door::filter_matches;
 
 use crate::codec::packet::{Publish, QoS};
 use crate::message::{Delivery, Message};

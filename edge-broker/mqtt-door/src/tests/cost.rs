@@ -24,7 +24,7 @@ fn the_requests_of_one_turn_share_a_commit() {
     assert!((0..50).any(|_| {
         let hub = door.broker.hub.clone();
         let request = AppendRequest::records(records.clone(), AckLevel::Disk);
-        let turn = door::spawn(async move {
+        let turn = base::spawn(async move {
             drop(hub.try_append(request.clone(), edge_site::Urgency::Hurried));
             std::thread::sleep(Duration::from_millis(20));
             hub.try_append(request, edge_site::Urgency::Hurried)

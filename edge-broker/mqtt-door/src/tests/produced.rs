@@ -13,7 +13,7 @@ fn record(key: Option<&str>, value: &str, headers: &[(&str, &[u8])]) -> Record {
         value: Some(Bytes::copy_from_slice(value)),
     };
     Record {
-        timestamp_ms: door::wall_ms(),
+        timestamp_ms: base::wall_ms(),
         key: key.map(|key| key.to_owned().into()),
         value: Some(value.to_owned().into()),
         headers: headers.iter().map(header).collect(),

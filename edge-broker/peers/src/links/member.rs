@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use door::within;
+use base::within;
 use quinn::{Connection, ConnectionError, RecvStream, Side};
 use smol::channel::{Receiver, Sender, bounded};
 use smol::future::{or, pending};
@@ -83,7 +83,7 @@ impl Member {
     }
 
     pub fn link(&self) -> MutexGuard<'_, Option<Connection>> {
-        door::lock(&self.link)
+        base::lock(&self.link)
     }
 
     pub fn awaits_greeting(&self) -> bool {
@@ -93,7 +93,7 @@ impl Member {
     /// The ports of its known addresses.
     pub fn ports(&self) -> Vec<u16> {
         let addresses = self.addresses();
-        let parsed = addresses.iter().flat_map(|at| door::parse_address(at));
+        let parsed = addresses.iter().flat_map(|at| base::parse_address(at));
         parsed.map(|(_, port)| port).collect()
     }
 
@@ -114,7 +114,7 @@ impl Member {
     }
 
     fn addresses(&self) -> MutexGuard<'_, Vec<String>> {
-        door::lock(&self.addresses)
+        base::lock(&self.addresses)
     }
 
     /// Establishes the link, and re-establishes it whenever it ends. Dropping the future closes the

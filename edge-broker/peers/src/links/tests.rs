@@ -60,7 +60,7 @@ impl Gateway {
 
     /// The next event, which has to come.
     async fn hears(&self) -> Event {
-        let event = door::within(Duration::from_secs(20), self.heard.recv()).await;
+        let event = base::within(Duration::from_secs(20), self.heard.recv()).await;
         event.expect("nothing is heard").unwrap()
     }
 
@@ -241,7 +241,7 @@ impl Stranger {
     }
 
     async fn hears_why(&self) -> String {
-        let ended = door::within(Duration::from_secs(10), self.connection.closed()).await;
+        let ended = base::within(Duration::from_secs(10), self.connection.closed()).await;
         ended.expect("the connection stays open").to_string()
     }
 }
@@ -305,13 +305,13 @@ fn only_a_newer_list_tells_a_gateway_that_it_was_removed() {
         two.links.set_revision(8);
         two.links.set_peers(vec![one.peer()]);
         let refusals = two.links.refusals();
-        let early = door::within(Duration::from_secs(1), refusals.recv()).await;
+        let early = base::within(Duration::from_secs(1), refusals.recv()).await;
         assert_eq!(
             early, None,
             "the first has only missed that the second joined"
         );
         one.links.set_revision(9);
-        let refusal = door::within(Duration::from_secs(20), refusals.recv()).await;
+        let refusal = base::within(Duration::from_secs(20), refusals.recv()).await;
         assert_eq!(refusal, Some(Ok(Refusal::Removed)));
     });
 }
@@ -344,7 +344,7 @@ fn a_full_lane_refuses_and_recovers_while_others_go_on() {
             if sent == 4 {
                 // These fill the queue by themselves if the writer has not had its turn yet.
                 let room = gateway.links.ready(9, Lane::Copy);
-                door::within(Duration::from_secs(10), room).await;
+                base::within(Duration::from_secs(10), room).await;
             }
             // The writer fills the window of the stream, and then the queue fills.
             Timer::after(Duration::from_millis(20)).await;

@@ -3,7 +3,7 @@
 
 mod bad_input;
 
-use door::toml_string;
+use base::toml_string;
 use routes::{RouteSummary, Routes};
 
 use super::{Problem, RuleConfig};

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::Site;
 use history::{Filter, Snapshot, Stopping, Update};
 use kafka_wire::Bytes;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::{background, lock};
+use base::{background, lock};
 use edge_site::headers::READ_BY;
 use edge_site::{Held, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition};
 use kafka_wire::{DECOMPRESSED_BYTES_MAX, RecordsBytes};

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use door::{lock, wall_ms};
+use base::{lock, wall_ms};
 use edge_site::{ClockTrust, Site, Topic, TopicId};
 
 use super::Shared;

@@ -6,7 +6,7 @@
 
 use std::time::{Duration, Instant};
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::{ClockTrust, Site, Topic, TopicPartition};
 use smol::Timer;
 

@@ -18,7 +18,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use door::background;
+use base::background;
 use edge_site::{
     AckLevel, AppendRequest, Record, Site, Topic, TopicError, TopicPartition, record_bytes,
 };

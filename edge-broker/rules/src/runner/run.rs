@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use door::{lock, wall_ms};
+use base::{lock, wall_ms};
 use edge_site::{
     Cursor, CursorWatch, LossCause, Now, PartitionPlan, Priority, RulePlace, Site, Topic,
 };

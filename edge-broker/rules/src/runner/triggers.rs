@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use door::wall_ms;
+use base::wall_ms;
 use edge_site::{Awaiting, Now, RationedBy, Site};
 
 use crate::engine::Triggers;

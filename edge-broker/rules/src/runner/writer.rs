@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use door::{lock, wall_ms};
+use base::{lock, wall_ms};
 use edge_site::{
     AckLevel, AppendRequest, Change, CursorMove, LossCause, Refused, RulePlace, Site, Topic,
     TopicError, TopicId, TopicPartition,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use door::background::BoxFuture;
+use base::background::BoxFuture;
 use host::table::counted;
 use host::units::show_count;
 use uplink::check::{Check, Outcome, Step};

@@ -133,7 +133,7 @@ impl Kind for ArchiveConfig {
             &self.archive.aws_profile,
         );
         let mut problems = self.files().check(label);
-        if let Ok(Err(why)) = door::read_secret(path).map(|text| aws::Keys::parse(&text, profile)) {
+        if let Ok(Err(why)) = base::read_secret(path).map(|text| aws::Keys::parse(&text, profile)) {
             let message = format!("{}: {why}: {path}", label.key(CREDENTIALS_FILE));
             problems.push(FileProblem::of_secret(CREDENTIALS_FILE, message));
         }

@@ -19,8 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use alarm_codes::AlarmCode;
+use base::background::BoxFuture;
 use bytes::Bytes;
-use door::background::BoxFuture;
 use smol::lock::Mutex;
 use uplink::{Label, Problem, plain_message};
 
@@ -89,7 +89,7 @@ pub fn init(root: &Path) -> io::Result<Initialised> {
 
 fn read_marker(root: &Path) -> io::Result<u64> {
     let mut text = String::new();
-    door::text_reader(File::open(root.join(MARKER))?)
+    base::text_reader(File::open(root.join(MARKER))?)
         .take(100)
         .read_to_string(&mut text)?;
     let id = u64::from_str_radix(text.trim(), 16);
@@ -264,7 +264,7 @@ impl Folder {
                 outcome.recv().await.map_err(ended)
             };
             let timed_out = || ErrorKind::TimedOut.into();
-            let done = door::within(TIMEOUT, done)
+            let done = base::within(TIMEOUT, done)
                 .await
                 .ok_or_else(timed_out)
                 .flatten();

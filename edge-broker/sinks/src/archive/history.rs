@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use door::Live;
+use base::Live;
 use edge_site::{Site, TopicPartition};
 
 use super::index::{Entry, Index};

@@ -9,7 +9,7 @@ mod rows;
 use std::sync::Arc;
 use std::time::Duration;
 
-use door::background::BoxFuture;
+use base::background::BoxFuture;
 use edge_site::{
     AckLevel, AppendRequest, LossCause, OnDamage, ReadError, Record, Site, Topic, TopicPartition,
 };
@@ -41,7 +41,7 @@ impl Index {
 
     /// Returns the index's topic, which is created if there is none.
     pub async fn topic(&self) -> Result<Arc<Topic>, String> {
-        let topic = door::within(APPEND_TIMEOUT, self.site.ensure_topic(TOPIC)).await;
+        let topic = base::within(APPEND_TIMEOUT, self.site.ensure_topic(TOPIC)).await;
         topic
             .ok_or_else(timed_out)?
             .map_err(|error| error.to_string())
@@ -78,7 +78,7 @@ impl Index {
             let tp = self.topic().await?.partition(0);
             for chunk in entries.chunks(ENTRIES_PER_APPEND) {
                 let record = |entry: &Entry| Record {
-                    timestamp_ms: door::wall_ms(),
+                    timestamp_ms: base::wall_ms(),
                     key: Some(entry.key.clone().into()),
                     value: entry.value.clone().map(Into::into),
                     headers: Vec::new(),
@@ -87,7 +87,7 @@ impl Index {
                 let mut request = AppendRequest::records(records, AckLevel::Disk);
                 request.in_log = true;
                 let appended = async { self.site.append(request).await?.await };
-                let appended = door::within(APPEND_TIMEOUT, appended).await;
+                let appended = base::within(APPEND_TIMEOUT, appended).await;
                 appended
                     .ok_or_else(timed_out)?
                     .map_err(|it| it.to_string())?;

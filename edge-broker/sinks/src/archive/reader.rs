@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use alarm_codes::AlarmCode;
-use door::{Broadcast, background, lock};
+use base::{Broadcast, background, lock};
 use edge_site::{Held, RecordBatch, Topic, TopicPartition};
 use kafka_wire::{BatchBuilder, Compression};
 use smol::{Task, Timer};

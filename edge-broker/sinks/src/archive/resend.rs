@@ -4,8 +4,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use base::background;
 use bytes::Bytes;
-use door::background;
 use edge_site::{Topic, TopicPartition};
 use uplink::resend::{Answer, Chunk, Compaction, Outcome, Resender};
 

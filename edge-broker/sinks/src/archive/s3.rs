@@ -9,10 +9,10 @@ mod xml;
 use std::sync::Arc;
 
 use alarm_codes::AlarmCode;
+use base::background::{self, BoxFuture};
+use base::wall_ms;
 use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER};
-use door::background::{self, BoxFuture};
-use door::wall_ms;
 use smol::lock::Mutex;
 use uplink::aws::{ALGORITHM, Keys, Signature, sha256};
 use uplink::http::{Client, Closes, Request, Response};
@@ -95,7 +95,7 @@ impl Bucket {
     /// Reads the access keys. This happens for each request, so that new keys need no restart.
     async fn keys(&self) -> Result<Keys, Fault> {
         let (path, profile) = (self.credentials_file.clone(), self.profile.clone());
-        let read = background::unblock(move || Keys::parse(&door::read_secret(&path)?, &profile));
+        let read = background::unblock(move || Keys::parse(&base::read_secret(&path)?, &profile));
         read.await.map_err(|why| self.key_fault(&why))
     }
 

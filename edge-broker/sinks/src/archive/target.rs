@@ -1,7 +1,7 @@
 //! The trait that a bucket and a folder implement.
 
+use base::background::BoxFuture;
 use bytes::Bytes;
-use door::background::BoxFuture;
 use uplink::http::Closes;
 
 use super::name::{FileName, Name};

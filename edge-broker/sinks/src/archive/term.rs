@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use door::background;
+use base::background;
 use edge_site::{CommittedPlans, PartitionPlan, PlanError, TopicPartition};
 use smol::Timer;
 use smol::future::FutureExt;

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use alarm_codes::AlarmCode;
-use door::{background, wall_ms};
+use base::{background, wall_ms};
 use edge_site::{Cursor, OnDamage, RecordParts, Site, Topic, TopicPartition};
 use uplink::{Kind, Label, Meter, Problem};
 

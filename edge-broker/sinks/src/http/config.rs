@@ -1,6 +1,6 @@
 //! The settings of an HTTP uplink, which is an `[[uplink]]` with `http`.
 
-use door::is_loopback;
+use base::is_loopback;
 use edge_site::CursorKind;
 use uplink::url::Url;
 use uplink::{FileProblem, Files, Kind, Label, WrongKey};

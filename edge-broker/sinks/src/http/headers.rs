@@ -28,7 +28,7 @@ pub(super) fn read(label: &Label, path: &str, may_send_secrets: bool) -> Result<
         return Ok(Vec::new());
     }
     let key = label.key(HEADERS_FILE);
-    let text = door::read_secret(path).map_err(|why| format!("{key}: {why}"))?;
+    let text = base::read_secret(path).map_err(|why| format!("{key}: {why}"))?;
     let headers = parse(&text).map_err(|why| format!("{key}: {why}: {path}"))?;
     if !may_send_secrets && secrets(&headers).next().is_some() {
         let (url, allow) = (label.address_key(), label.key("allow_plaintext"));

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use door::background;
+use base::background;
 use edge_site::Topic;
 use uplink::resend::{Answer, Chunk, Compaction, Outcome, Resender, Setback};
 

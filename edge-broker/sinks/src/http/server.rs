@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use alarm_codes::AlarmCode;
-use door::background::{self, BoxFuture};
+use base::background::{self, BoxFuture};
 use smol::lock::Mutex;
 use uplink::check::{Check, Outcome, Step};
 use uplink::clock::ServerClock;
@@ -84,7 +84,7 @@ impl Server {
         let connected = self.session.lock().await.client.connect().await;
         connected.map_err(|error| Fault::unconnected(&error, &self.label))?;
         if !self.url.is_https()
-            && door::within(PROXY_CLOSE_WAIT, self.closes.next())
+            && base::within(PROXY_CLOSE_WAIT, self.closes.next())
                 .await
                 .is_some()
         {
@@ -169,7 +169,7 @@ impl Server {
             request.headers = body_headers.chain(headers.iter().cloned()).collect();
             request.body = body.bytes;
             request.needs_response_body = false;
-            let sent_ms = door::date::steady_ms();
+            let sent_ms = base::date::steady_ms();
             let response = session.client.send(&request).await;
             let response = response.map_err(|it| Fault::unanswered(&it, &self.label))?;
             let is_from_influx = self.is_influx && matches!(response.status(), 204 | 400 | 422);

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use door::lock;
+use base::lock;
 use host::signals::{Request, Signals};
 
 use crate::commands::INTERRUPTED;

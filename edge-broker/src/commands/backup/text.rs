@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use backup::{About, Contents, Named, Restored, Summary};
-use door::escape;
+use base::escape;
 use host::table::{Table, counted};
 use host::units::{show_bytes, show_count, show_time};
 

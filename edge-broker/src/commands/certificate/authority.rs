@@ -64,7 +64,7 @@ impl Authority {
                 let certificate = params.self_signed(&key).map_err(signing_failure)?;
                 folder.write_certificate("ca.crt", &certificate.pem())?;
             }
-            Some(certificate) if door::common_name(&certificate) == Some(name) => {}
+            Some(certificate) if base::common_name(&certificate) == Some(name) => {}
             Some(_) => {
                 let text = "ca.crt and ca.key do not belong together, or another program made them";
                 return Err(Failure::io(text)
@@ -173,7 +173,7 @@ fn subject(name: String) -> DistinguishedName {
 /// rcgen would derive the number from the key, which a renewal keeps. Firefox refuses a second
 /// certificate with the same issuer and number.
 fn set_validity_and_serial(params: &mut CertificateParams, days: u64) -> Result<i64, Failure> {
-    let number: [u8; 16] = door::random().map_err(Failure::io)?;
+    let number: [u8; 16] = base::random().map_err(Failure::io)?;
     params.serial_number = Some(number.to_vec().into());
     let begin = date_time_ymd(1970, 1, 1);
     let until_ms = machine::date_ms() + (days * 86_400_000).cast_signed();

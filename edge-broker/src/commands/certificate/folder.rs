@@ -73,7 +73,7 @@ impl Folder {
         if self.read(file)?.is_none() {
             return Ok(None);
         }
-        let all = door::certificates(&self.path(file).to_string_lossy(), file);
+        let all = base::certificates(&self.path(file).to_string_lossy(), file);
         Ok(all.map_err(Failure::io)?.into_iter().next())
     }
 

@@ -37,7 +37,7 @@ fn a_renewed_certificate_keeps_names_key_and_authority() {
     assert_eq!(first[..3], second[..3]);
     assert_ne!(first[3], second[3]);
     let path = data.path().join("tls/server.crt");
-    let names = door::host_names(&door::certificates(path.to_str().unwrap(), "").unwrap()[0]);
+    let names = base::host_names(&base::certificates(path.to_str().unwrap(), "").unwrap()[0]);
     for name in [
         "localhost",
         "127.0.0.1",
@@ -61,8 +61,8 @@ fn an_authority_is_never_replaced_by_another() {
     let file = |name: &str| data.path().join("tls").join(name);
     let _ = run(&args(data.path(), &[])).unwrap();
     let name = || {
-        let certificates = door::certificates(file("ca.crt").to_str().unwrap(), "").unwrap();
-        door::common_name(&certificates[0]).unwrap()
+        let certificates = base::certificates(file("ca.crt").to_str().unwrap(), "").unwrap();
+        base::common_name(&certificates[0]).unwrap()
     };
     let first = name();
     fs::remove_file(file("ca.crt")).unwrap();
@@ -85,9 +85,9 @@ fn a_client_has_its_name_in_its_certificate() {
     let data = tempfile::tempdir().unwrap();
     let _ = client(&common(data.path()), None, "press-7", Kind::Any).unwrap();
     let path = data.path().join("tls/press-7.crt");
-    let certificates = door::certificates(path.to_str().unwrap(), "").unwrap();
+    let certificates = base::certificates(path.to_str().unwrap(), "").unwrap();
     assert_eq!(
-        door::common_name(&certificates[0]).as_deref(),
+        base::common_name(&certificates[0]).as_deref(),
         Some("press-7")
     );
     for name in ["", "ca", "server", "../press", ".press", "a b"] {

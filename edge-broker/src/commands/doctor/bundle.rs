@@ -7,9 +7,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use base::escape;
 use doctor::bundle::{Bundle, Material, is_bundle, pack};
 use doctor::{Examination, Task};
-use door::escape;
 use host::failure::Failure;
 use host::units::show_bytes;
 use serde_json::json;

@@ -106,9 +106,9 @@ async fn add_to_log(
     if existing.is_some_and(|it| !it.is_tombstone()) {
         return Ok(None);
     }
-    let random = || door::random().map_err(Failure::io);
+    let random = || base::random().map_err(Failure::io);
     let password = draw(random()?);
-    user.added_ms = door::wall_ms();
+    user.added_ms = base::wall_ms();
     if !user.set_password(&password, true, [random()?, random()?]) {
         return Err(Failure::io(
             "there is not enough memory to store a password",

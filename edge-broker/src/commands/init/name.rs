@@ -18,6 +18,6 @@ pub fn proposal(host: &str) -> Result<String, Failure> {
     if !is_stock(host) {
         return Ok(host.to_owned());
     }
-    let [a, b, c] = door::random().map_err(Failure::io)?;
+    let [a, b, c] = base::random().map_err(Failure::io)?;
     Ok(format!("{host}-{a:02x}{b:02x}{c:02x}"))
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use admin::client::has_service;
-use door::toml_string;
+use base::toml_string;
 use host::machine::is_image;
 use serde::Serialize;
 

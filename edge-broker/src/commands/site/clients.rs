@@ -3,7 +3,7 @@
 use admin::api::{JoinSite, JoinWarning, path};
 use admin::client::Gateway;
 use admin::report::{Member, Report};
-use door::escape;
+use base::escape;
 use host::failure::Failure;
 use host::table::counted;
 

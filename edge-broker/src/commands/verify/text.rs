@@ -1,8 +1,8 @@
 //! Formats the findings of `verify` as human-readable text. This module does no I/O.
 
 use admin::verify::{Verification, VerifiedUplink};
+use base::escape;
 use cloud_sync::verify::{Counts, PartitionReport, Problem, Runs};
-use door::escape;
 use host::table::counted;
 use host::units::{show_count, show_time};
 

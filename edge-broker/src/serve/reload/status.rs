@@ -9,7 +9,7 @@ use admin::api::{ConfigState, KeyChange, LastReload};
 use admin::report::{Alarm, Report};
 use admin::{Part, Snapshot};
 use alarm_codes::AlarmCode;
-use door::{Live, Stamp, lock, wall_ms};
+use base::{Live, Stamp, lock, wall_ms};
 use smol::future::Boxed;
 
 use crate::cli::ServeArgs;

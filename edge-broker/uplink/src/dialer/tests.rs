@@ -16,7 +16,7 @@ fn dial(change: impl FnOnce(&mut TlsOptions)) -> Result<Option<Vec<u8>>, Connect
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, made.cert.pem()).unwrap();
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
-    let provider = door::ciphers::provider();
+    let provider = base::ciphers::provider();
     let builder = ServerConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().unwrap();
     let (builder, chain) = (builder.with_no_client_auth(), vec![made.cert.der().clone()]);

@@ -8,9 +8,9 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use door::pki::words::{describe, tls_error};
-use door::pki::{self, Identity, TlsVersion, Trust};
-use door::{Stamp, background};
+use base::pki::words::{describe, tls_error};
+use base::pki::{self, Identity, TlsVersion, Trust};
+use base::{Stamp, background};
 use futures_rustls::{TlsConnector, client::TlsStream};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
@@ -206,7 +206,7 @@ fn client_config(
 ) -> Result<Arc<ClientConfig>, String> {
     let (cert, key) = (&config.cert_file, &config.key_file);
     let stamps = pki::stamps(&[cert, key, &config.ca_file, &config.pinned_cert_file]);
-    let mut cached = door::lock(cached);
+    let mut cached = base::lock(cached);
     if let Some((cached_stamps, client)) = &*cached
         && *cached_stamps == stamps
     {
@@ -234,7 +234,7 @@ fn build(label: &Label, ca_key: &str, config: &TlsOptions) -> Result<ClientConfi
     let (verifier, ca_certs) = config.verifier(label, ca_key).map_err(|(_, why)| why)?;
     let first = |faults: Faults| faults.into_iter().next().unwrap_or_default().1;
     let identity = config.identity(label).map_err(first)?;
-    let builder = ClientConfig::builder_with_provider(door::ciphers::provider())
+    let builder = ClientConfig::builder_with_provider(base::ciphers::provider())
         .with_protocol_versions(config.version_min.and_later())
         .map_err(|error| describe(&error))?
         .dangerous()

@@ -1,6 +1,6 @@
 //! Causes of connection failures that need a more specific hint than their stage gives.
 
-use door::pki::words::Fault;
+use base::pki::words::Fault;
 
 use super::REPAIR_FILE;
 use crate::Label;

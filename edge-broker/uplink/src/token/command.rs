@@ -42,7 +42,7 @@ pub(super) async fn output(argv: &[String], timeout: Duration) -> Result<String,
     let mut child = child.map_err(failed)?;
     let mut group = Group(Pid::from_raw(child.id() as i32));
     let texts = smol::future::zip(text(child.stdout.take()), text(child.stderr.take()));
-    let ended = door::within(timeout, async { (texts.await, child.status().await) }).await;
+    let ended = base::within(timeout, async { (texts.await, child.status().await) }).await;
     let timed_out = || format!("it has not ended within {} s", timeout.as_secs());
     let ((output, errors), status) = ended.ok_or_else(timed_out)?;
     group.0 = None;

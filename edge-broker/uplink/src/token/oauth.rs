@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use base::wall_ms;
 use data_encoding::BASE64;
-use door::wall_ms;
 use serde_json::Value;
 
 use super::response::{BYTES_MAX, Token};
@@ -36,7 +36,7 @@ impl ClientCredentials {
     /// `token_url`.
     pub fn new(url: &str, has_proxy: bool) -> Result<Self, String> {
         let url = Url::of_http(url, EXAMPLE)?;
-        if url.scheme == "http" && (has_proxy || !door::is_loopback(&url.server.host)) {
+        if url.scheme == "http" && (has_proxy || !base::is_loopback(&url.server.host)) {
             return Err("would send the secret readable over the network: write https://".into());
         }
         let [ca_file, client_id, secret_file, scope] = Default::default();
@@ -74,7 +74,7 @@ impl ClientCredentials {
         let (mut refusals, mut is_denied) = (Vec::new(), false);
         for is_in_body in [false, true] {
             let request = self.request(secret, is_in_body);
-            let response = door::within(TIMEOUT, client.send(&request)).await;
+            let response = base::within(TIMEOUT, client.send(&request)).await;
             let timed_out = || format!("no answer within {} s", TIMEOUT.as_secs());
             let response = response.ok_or_else(timed_out)?.map_err(|it| NoToken {
                 why: it.error.reason,

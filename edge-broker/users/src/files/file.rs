@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
-use door::Stamp;
+use base::Stamp;
 use door::mosquitto::{AccessFile, Mistake, doubt_passwords, read_passwords};
 use door::passwords::Stored;
 
@@ -134,7 +134,7 @@ impl<T: Contents> File<T> {
         self.read = Some(stamp);
         let problem = match read(&self.path) {
             Ok(text) => self.take(&text),
-            Err(error) => Some(format!(": {}", door::why_unreadable(&error))),
+            Err(error) => Some(format!(": {}", base::why_unreadable(&error))),
         };
         self.problem = problem.map(|what| format!("{}{what}", self.name()));
         if let Some(problem) = &self.problem {

@@ -57,7 +57,7 @@ impl Plant {
         let setup = gateway::starter(options, &folder).config(NEVER_WAIT);
         let plant = Plant {
             messages,
-            end_ms: door::wall_ms() + AHEAD_MS,
+            end_ms: base::wall_ms() + AHEAD_MS,
             setup: setup.listeners(LISTENERS),
             folder,
         };

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use door::within;
+use base::within;
 use kafka_wire::protocol::{MetadataResponse, MetadataResponseBroker};
 
 use super::*;

@@ -17,8 +17,9 @@
 use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;
 
+use base::lock;
 use bytes::Bytes;
-use door::{Trie, lock};
+use door::Trie;
 use edge_site::{CommittedFrame, FrameReader, Held, LogPosition, TopicPartition};
 use smol::future::{Boxed, yield_now};
 

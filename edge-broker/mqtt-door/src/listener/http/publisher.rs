@@ -1,7 +1,8 @@
 //! The MQTT 5 client that publishes the message of one HTTP request.
 
+use base::within;
 use bytes::{Buf, BytesMut};
-use door::{Stream, within};
+use door::Stream;
 use smol::future::{or, pending};
 use smol::io::{AsyncRead, AsyncWriteExt, split};
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::within;
 use door::rights::{Action, Resource};
-use door::{Stream, linger, within};
+use door::{Stream, linger};
 use edge_site::Pressure;
 use history::{Answer, Question, Subject};
 
@@ -91,7 +92,7 @@ impl PendingConnection<Stream> {
             subject,
             &request.topic,
             &request.properties,
-            door::wall_ms(),
+            base::wall_ms(),
         );
         let question = parsed.map_err(|text| Response::text(400, &text))?;
         let (access, filter) = (&admitted.access, question.filter().as_bytes());

@@ -3,8 +3,9 @@
 //! A body with a length passes through as it arrives. A chunked one is collected first, because a
 //! PUBLISH begins with its length. Meanwhile it counts towards the doors' buffers.
 
+use base::within;
 use bytes::BytesMut;
-use door::{Stream, within};
+use door::Stream;
 use edge_site::{Held, Memory};
 use smol::future::yield_now;
 use smol::io::{AsyncWrite, AsyncWriteExt};

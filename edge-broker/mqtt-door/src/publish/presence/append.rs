@@ -1,7 +1,7 @@
 //! One append with the presence messages of many clients, each followed by its retained record.
 
+use base::wall_ms;
 use bytes::Bytes;
-use door::wall_ms;
 use edge_site::{AckLevel, AppendRequest, Refused, TopicError, node_id};
 
 use crate::codec::packet::{Publish, QoS};

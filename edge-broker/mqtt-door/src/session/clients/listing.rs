@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use base::lock;
 use bytes::Bytes;
 use door::accounts::Throttled;
-use door::lock;
 
 use super::{Clients, Registered, Signal};
 use crate::codec::packet::Version;
@@ -114,7 +114,7 @@ impl Clients {
         &self,
         wanted: impl Fn(&[u8]) -> bool,
         forget: bool,
-    ) -> Vec<Arc<door::Signal>> {
+    ) -> Vec<Arc<base::Signal>> {
         let signal = match forget {
             true => Signal::Forgotten,
             false => Signal::Kicked,

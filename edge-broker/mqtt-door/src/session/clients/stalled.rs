@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use door::lock;
+use base::lock;
 
 use super::{Clients, Signal};
 use crate::payloads::Payloads;

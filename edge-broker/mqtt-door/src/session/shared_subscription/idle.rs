@@ -9,8 +9,8 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::{AckLevel, AppendRequest, LossCause, Refused};
 
 use super::stored::StoredGroup;
@@ -42,7 +42,7 @@ impl SessionStore {
     pub(crate) async fn check_idle_groups(&self) {
         let mut abandoned = HashMap::new();
         loop {
-            door::tick::next().await;
+            base::tick::next().await;
             if self.are_shared() {
                 self.drop_groups_without_members();
                 abandoned = self.check_groups(&abandoned).await;
@@ -159,7 +159,7 @@ impl SessionStore {
         if !is_flushed {
             let flush = AppendRequest::records(Vec::new(), AckLevel::Disk);
             let site = self.site.clone();
-            door::spawn(async move { drop(site.append(flush).await) }).detach();
+            base::spawn(async move { drop(site.append(flush).await) }).detach();
         }
     }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use door::lock;
+use base::lock;
 
 use super::stored::{self, StoredGroup};
 use crate::position::acknowledged::Checkpoint;

@@ -4,8 +4,8 @@
 //! deadline. Its record stays in the log while the session is here, in case this gateway fails
 //! meanwhile.
 
+use base::lock;
 use bytes::Bytes;
-use door::lock;
 use edge_site::Held;
 
 use super::Wills;

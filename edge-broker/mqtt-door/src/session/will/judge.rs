@@ -19,9 +19,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use base::lock;
 use bytes::Bytes;
 use door::accounts::Identity;
-use door::lock;
 use edge_site::{CommittedFrame, ConditionJudge, Held, Site, Unpacked};
 use smol::channel::{Receiver, Sender};
 

@@ -50,7 +50,7 @@ pub(crate) struct PauseEnd {
 impl PauseEnd {
     pub(crate) async fn wait(self) {
         let left = self.until.saturating_duration_since(Instant::now());
-        door::within(left, self.closed.recv()).await;
+        base::within(left, self.closed.recv()).await;
     }
 }
 

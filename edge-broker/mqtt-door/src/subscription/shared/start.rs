@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use door::lock;
+use base::lock;
 
 use super::Group;
 

@@ -53,7 +53,7 @@ impl Identity {
     }
 
     /// The end-entity certificate.
-    pub(crate) fn certificate(&self) -> &[u8] {
+    pub fn certificate(&self) -> &[u8] {
         self.0.cert.first().map_or(&[][..], |first| &first[..])
     }
 

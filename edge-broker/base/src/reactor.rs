@@ -60,7 +60,7 @@ thread_local! {
     static TURN: RefCell<Turn> = RefCell::default();
 }
 
-/// Runs a task on the thread of the doors. A [`Stream`](crate::Stream) that is read there takes
+/// Runs a task on the thread of the doors. A `door::Stream` that is read there takes
 /// fewer system calls.
 pub fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Task<T> {
     // See the module `background` for why the future is boxed.
@@ -99,16 +99,19 @@ pub fn wake_after_turn(waker: &Waker) {
 
 /// The events of one socket, and the tasks that wait for them.
 #[derive(Default)]
-pub(crate) struct Readiness {
+pub struct Readiness {
     /// Whether the socket has become readable since this flag was last cleared.
-    pub(crate) is_readable: bool,
+    pub is_readable: bool,
     /// Whether the socket has reported its end, an error or urgent data.
-    pub(crate) is_exceptional: bool,
-    pub(crate) reader: Option<Waker>,
-    pub(crate) writer: Option<Waker>,
+    pub is_exceptional: bool,
+    /// The task that waits until it can read.
+    pub reader: Option<Waker>,
+    /// The task that waits until it can write.
+    pub writer: Option<Waker>,
 }
 
-pub(crate) struct Reactor {
+/// The executor of the `doors` thread, and the sockets that it watches.
+pub struct Reactor {
     tasks: Executor<'static>,
     epoll: OwnedFd,
     /// An eventfd that interrupts `epoll_wait`. It is edge-triggered, so it is never read.
@@ -124,7 +127,7 @@ pub(crate) struct Reactor {
 
 impl Reactor {
     /// The reactor, for a task that runs on its thread.
-    pub(crate) fn of_this_thread() -> Option<&'static Reactor> {
+    pub fn of_this_thread() -> Option<&'static Reactor> {
         IS_DOORS_THREAD.get().then(|| REACTOR.as_deref())?
     }
 
@@ -202,14 +205,14 @@ impl Reactor {
     }
 
     /// Watches a socket until it is closed.
-    pub(crate) fn register(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
+    pub fn register(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
         let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET | EXCEPTIONAL;
         let token = EventData::new_u64(socket.as_raw_fd() as u64);
         Ok(epoll::add(&self.epoll, socket, token, flags)?)
     }
 
     /// Calls `act` under a lock, with the readiness of this file descriptor.
-    pub(crate) fn with<T>(&self, fd: usize, act: impl FnOnce(&mut Readiness) -> T) -> T {
+    pub fn with<T>(&self, fd: usize, act: impl FnOnce(&mut Readiness) -> T) -> T {
         let mut sockets = lock(&self.sockets);
         if sockets.len() <= fd {
             sockets.resize_with(fd + 1, Readiness::default);

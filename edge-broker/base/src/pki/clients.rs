@@ -30,7 +30,7 @@ struct ClientVerifier {
 impl Trust {
     /// Accepts clients that one of the authorities vouches for, and those without a certificate
     /// unless one is required.
-    pub(crate) fn for_clients(self, is_required: bool) -> Option<Arc<dyn ClientCertVerifier>> {
+    pub fn for_clients(self, is_required: bool) -> Option<Arc<dyn ClientCertVerifier>> {
         let mut provider = default_provider();
         provider.signature_verification_algorithms = self.algorithms();
         let builder =
