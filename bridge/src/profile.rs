@@ -80,6 +80,13 @@ const AZURE_EVENT_GRID: Limits = Limits {
     ..ANY_BROKER
 };
 
+impl UpstreamConfig {
+    /// Whether messages keep their retain flag, by the key `retain` or else by the profile.
+    pub fn retains(&self) -> bool {
+        Limits::of(self).retain
+    }
+}
+
 impl Limits {
     pub(super) fn of(config: &UpstreamConfig) -> Limits {
         let base = match config.profile {

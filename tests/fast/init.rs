@@ -209,7 +209,7 @@ fn a_second_run_says_how_to_replace_a_lost_password() {
 }
 
 #[test]
-fn its_file_names_the_site_upstream_and_withholds_copies() {
+fn its_file_names_the_site_upstream() {
     let central = Gateway::fresh();
     let mut upstream = central.subscriber(&Hello::v3("cloud"), "barn/#", 1);
     let folder = scratch();
@@ -221,7 +221,9 @@ fn its_file_names_the_site_upstream_and_withholds_copies() {
     );
     summary(&init(folder, &flags));
     let text = fs::read_to_string(file(folder)).unwrap();
-    assert_contains_all(&text, &["[mqtt]\nwithhold_copies = true", "{site}.{topic}"]);
+    // The guide Home adds a key below the line `[mqtt]`.
+    assert_contains_all(&text, &["\n[mqtt]\n", "{site}.{topic}"]);
+    assert!(!text.contains("withhold_copies"), "{text}");
     fs::write(file(folder), text.replace("# out =", "out =")).unwrap();
 
     let gateway = start(folder);

@@ -133,15 +133,13 @@ fn one_alarm_names_each_section_that_differs_and_nothing_else() {
             "mqtt.presence_topic",
             "[mqtt]\npresence_topic = 'p/{client}'",
         ),
+        ("mqtt.withhold_copies", "[mqtt]\nwithhold_copies = false"),
     ] {
         plant.reload(2, &pair[1], &format!("{central}{more}"));
         pair.iter().for_each(|it| differs_in(it, section));
     }
-    plant.reload(
-        2,
-        &pair[1],
-        &format!("{central}[storage]\nbytes_max = '1GiB'"),
-    );
+    let harmless = "[storage]\nbytes_max = '1GiB'\n[mqtt]\nwithhold_copies = true";
+    plant.reload(2, &pair[1], &format!("{central}{harmless}"));
     pair.iter().for_each(|it| ends(it, "site.config"));
 }
 

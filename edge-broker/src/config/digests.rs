@@ -2,7 +2,9 @@
 //! I/O.
 //!
 //! A setting belongs here if it decides where a message goes, what it looks like or who gets it.
-//! Each is listed by name, so that no secret gets into a digest by default.
+//! Each is listed by name, so that no secret gets into a digest by default. A digest covers the
+//! value in force, so it makes no difference whether a file states a default or leaves it out.
+//! Only gateways of the same version compare their digests.
 
 mod fleet;
 
@@ -25,7 +27,7 @@ const EXCLUDE: &str = "central.exclude";
 pub const TOPIC_SECTIONS: [&str; 3] = [ROUTES, INCLUDE, EXCLUDE];
 
 /// The keys that are compared one by one, because the rest of their sections may differ.
-const KEYS: [&str; 14] = [
+const KEYS: [&str; 15] = [
     INCLUDE,
     EXCLUDE,
     "storage.when_full",
@@ -40,6 +42,7 @@ const KEYS: [&str; 14] = [
     "mqtt.bind_sessions_to_users",
     "mqtt.refuse_control_characters",
     "mqtt.withhold_misrouted",
+    "mqtt.withhold_copies",
 ];
 
 /// The keys that are compared for each kind of uplink, in addition to its servers and its cursor.
@@ -60,11 +63,6 @@ impl Config {
         for key in KEYS {
             add(key, json!(lookup(&self.values, key)));
         }
-        // Left out unless the file turns it on, so that each file has its digests of version 0.8.
-        // The default needs no agreement, because the gateway that takes a batch decides for all.
-        if self.withholds_unjudged_copies {
-            add("mqtt.withhold_copies", json!(true));
-        }
         let referee = match self.site.referee.as_str() {
             _ if has_central_referee => servers(&self.central.bootstrap),
             "auto" => json!("none"),
@@ -76,7 +74,7 @@ impl Config {
             add("site.time_zone", json!(zone.name));
         }
         add("[topics]", json!(self.topics));
-        add(ROUTES, self.routes.iter().map(route_digest_input).collect());
+        add(ROUTES, json!(self.routes));
         add(
             "[[rule]]",
             self.rules.iter().map(rule_digest_input).collect(),
@@ -115,19 +113,10 @@ fn normal_form(value: Value) -> Value {
     }
 }
 
-/// Leaves out `retain_in_memory` while it is off, so that a file without the key keeps its digests.
-fn route_digest_input(route: &mqtt_door::RouteConfig) -> Value {
-    let mut value = json!(route);
-    if let Some(keys) = value.as_object_mut().filter(|_| !route.retain_in_memory) {
-        keys.retain(|key, _| key != "retain_in_memory");
-    }
-    value
-}
-
 /// Serialises a rule to a string, so that `normal_form` sorts the rules and their order does not
 /// matter.
 fn rule_digest_input(rule: &RuleConfig) -> String {
-    let mut rule = rule.clone();
+    let mut rule = rule.in_force();
     let expressions = [
         &mut rule.each,
         &mut rule.filter,
@@ -144,7 +133,7 @@ fn rule_digest_input(rule: &RuleConfig) -> String {
         .into_iter()
         .chain(&mut rule.deadband)
         .for_each(strip_whitespace);
-    normal_form(rule.to_json()).to_string()
+    normal_form(json!(rule)).to_string()
 }
 
 /// Removes the white space of an expression, except between quotes.
@@ -176,17 +165,12 @@ fn uplink_digest_input(uplink: &UplinkConfig) -> Value {
         .split(' ')
         .map(|key| (key, table[key].clone()))
         .collect();
-    // Left out while it is empty, so that a file without the key keeps its digest.
-    if let Target::Http(it) = &uplink.target
-        && !it.http.bad_message_statuses.is_empty()
-    {
-        values["bad_message_statuses"] = json!(BTreeSet::from_iter(&it.http.bad_message_statuses));
+    if let Target::Mqtt(it) = &uplink.target {
+        values["retain"] = it.retains().into();
     }
-    // Left out while it is 0, for the same reason.
-    if let Some(Value::Array(lines)) = values.get_mut("out") {
-        for line in lines.iter_mut().filter_map(Value::as_object_mut) {
-            line.retain(|key, value| !key.ends_with("age_s_max") || *value != 0);
-        }
+    // The order of this list does not matter, and `normal_form` sorts only lists of strings.
+    if let Target::Http(it) = &uplink.target {
+        values["bad_message_statuses"] = json!(BTreeSet::from_iter(&it.http.bad_message_statuses));
     }
     // `start` applies only when a cursor is created, so it is not compared.
     let cursor = uplink.cursor();
@@ -216,6 +200,8 @@ fn servers(addresses: &[String]) -> Value {
 }
 
 #[cfg(test)]
+mod defaults;
+#[cfg(test)]
 mod local_keys;
 
 #[cfg(test)]
@@ -236,6 +222,7 @@ mod tests {
 
     const UPLINK: &str = "[[uplink]]\nname = 'u'\n%";
     const RULE: &str = "[[rule]]\nname = 'r'\nfrom = 'a'\nto = 'b'\nwhere = \"%\"";
+    const RETAINING_RULE: &str = "[[rule]]\nname = 'r'\npublish = \"'a'\"\nretain = true\n%";
 
     #[test]
     fn spelling_secrets_and_paths_do_not_count() {
@@ -260,18 +247,6 @@ mod tests {
         }
     }
 
-    /// Otherwise a site would report differing files while its gateways are updated one by one.
-    #[test]
-    fn an_out_line_without_an_age_has_the_digest_of_version_0_7() {
-        let file = UPLINK.replace('%', "mqtt = 'mqtt://h'\n[[uplink.out]]\nfilter = 'a'");
-        let input = uplink_digest_input(&config(&file).uplinks[0]);
-        let line = json!({
-            "filter": "a", "local_prefix": "", "remote_prefix": "", "remote_topic": "",
-            "qos": 1, "content_type": "", "content_encoding": "",
-        });
-        assert_eq!(input[1]["out"], json!([line]));
-    }
-
     #[test]
     fn servers_mappings_and_the_order_of_routes_count() {
         let [a, b] = ["a/#", "+/b"].map(|it| format!("[[route]]\nfilter = '{it}'\n"));
@@ -284,7 +259,8 @@ mod tests {
                 "http = 'http://h'",
                 "http = 'http://h'\nbad_message_statuses = [500]",
             ),
-            ("[mqtt]\nwithhold_copies = %", "true", "false"),
+            ("[mqtt]\n%", "", "withhold_copies = false"),
+            (RETAINING_RULE, "", "expiry_s = 60"),
             (&*bridge("[[uplink.in]]\nfilter = '%'"), "a", "b"),
             (&*bridge("[[uplink.out]]\nfilter = '%'"), "a", "b"),
             (&*bridge("[[uplink.out]]\nage_s_max = %"), "0", "10"),

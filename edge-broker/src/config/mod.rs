@@ -77,7 +77,8 @@ pub struct Config {
     pub mqtt: MqttConfig,
     /// `[[route]]`
     pub routes: Vec<RouteConfig>,
-    /// Whether the file itself turns `mqtt.withhold_copies` on.
+    /// Whether the file itself turns `mqtt.withhold_copies` on. Only then does the key apply to the
+    /// records that were stored before format level 11, which say nothing about it themselves.
     pub withholds_unjudged_copies: bool,
     /// `[device]`
     pub device: DeviceSettings,

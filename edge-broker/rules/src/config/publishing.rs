@@ -6,7 +6,7 @@ use super::{Problem, RuleConfig, is_set, wrong};
 use crate::engine::{Delay, Publishing};
 use crate::expr::{Column, Expr, Fields, Function, Row};
 
-/// The settings that apply only to publishing rules. Version 0.5 knows none of them.
+/// The settings that apply only to publishing rules.
 const KEYS: [&str; 6] = [
     "publish",
     "payload",
@@ -54,11 +54,22 @@ impl RuleConfig {
         })
     }
 
-    /// Returns the rule's keys as JSON, as earlier versions have them for the same file. For a rule
-    /// that does not publish, they are those of version 0.5.
-    pub fn to_json(&self) -> Json {
+    /// Returns the rule with every setting that it implies, so that two ways to write the same rule
+    /// are equal.
+    pub fn in_force(&self) -> RuleConfig {
+        let expanded = self.with_alarm_defaults().unwrap_or_else(|_| self.clone());
+        RuleConfig {
+            expiry_s: self.publishes().then(|| self.expiry_s_in_force()),
+            ..expanded
+        }
+    }
+
+    /// Returns the rule as it is stored with its state. A gateway that is not updated yet, or is
+    /// rolled back, drops that state if it meets a key that it does not know. So the keys that a
+    /// rule does not use are left out.
+    pub(crate) fn to_stored_json(&self) -> Json {
         let mut all = json!(self);
-        all["expiry_s"] = self.expiry_s.unwrap_or(FORMER_EXPIRY_S).into();
+        all["expiry_s"] = self.expiry_s_in_force().into();
         let default = json!(RuleConfig::default());
         if let Some(keys) = all.as_object_mut() {
             keys.retain(|key, value| {

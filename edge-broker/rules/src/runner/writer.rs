@@ -127,11 +127,7 @@ impl<'a> Writer<'a> {
     /// Records in the checkpoint that the stored state now belongs to `config`.
     pub async fn adopt(&mut self, config: &RuleConfig) -> Result<(), Interruption> {
         self.checkpoint.topics = self.topic_ids();
-        let in_force = RuleConfig {
-            expiry_s: Some(config.expiry_s_in_force()),
-            ..config.clone()
-        };
-        self.checkpoint.config = in_force.to_json().to_string();
+        self.checkpoint.config = config.to_stored_json().to_string();
         if self.checkpoint.encode() != self.committed {
             self.store(Step::default(), false).await?;
         }

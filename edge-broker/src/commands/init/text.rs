@@ -18,10 +18,9 @@ Existing users keep their passwords and rights. To replace a lost password,
 start the gateway and run: edge-broker user password NAME
 ";
 
-const WITHHOLD_COPIES: &str = "
-# The retries and dead letters of Kafka consumers do not reach devices again.
+const MQTT: &str = "
+# The settings for all MQTT clients go here.
 [mqtt]
-withhold_copies = true
 ";
 
 const LOGINS: &str = r#"
@@ -54,7 +53,7 @@ pub fn configuration(args: &InitArgs, name: &str, data: &Path) -> String {
     if args.common.data.is_some() {
         text += &format!("\n[storage]\ndir = {}\n", path(data));
     }
-    text += WITHHOLD_COPIES;
+    text += MQTT;
     text += LOGINS;
     text += &match args.tls {
         true => format!(

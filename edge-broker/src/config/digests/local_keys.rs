@@ -8,9 +8,8 @@ const COMPARED_SECTIONS: &str =
     "topics route rule central.commands uplink.commands uplink.out uplink.in";
 
 /// The keys that `digests` compares by code of their own, and not from one of its lists.
-const COMPARED_BY_CODE: [(&str, &str); 4] = [
+const COMPARED_BY_CODE: [(&str, &str); 3] = [
     ("site", "referee time_zone"),
-    ("mqtt", "withhold_copies"),
     ("central", "bootstrap"),
     (
         "uplink",
