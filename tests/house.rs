@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -777,9 +778,21 @@ fn every_configuration_that_ships_is_accepted() {
         "no configuration in {}",
         folder.display()
     );
+    // The examples name a password, which a user has to put there.
+    let scratch = test_support::scratch();
+    let password = scratch.path().join("password");
+    fs::write(&password, "secret").unwrap();
+    fs::set_permissions(&password, fs::Permissions::from_mode(0o600)).unwrap();
+    let copy = scratch.path().join("edge-broker.toml");
     for file in files {
+        let text = fs::read_to_string(&file).unwrap();
+        let text = text.replace(
+            "/etc/edge-broker/central.password",
+            password.to_str().unwrap(),
+        );
+        fs::write(&copy, text).unwrap();
         let mut check = Command::new(env!("CARGO_BIN_EXE_edge-broker"));
-        let out = check.arg("check-config").arg(&file).output().unwrap();
+        let out = check.arg("check-config").arg(&copy).output().unwrap();
         let said = String::from_utf8_lossy(&out.stderr).into_owned();
         assert!(out.status.success(), "{}: {said}", file.display());
     }

@@ -18,9 +18,6 @@ use super::{Config, Problem, schema};
 /// systemd fills this folder for a service when it starts it.
 const CREDENTIALS: &str = "/run/credentials/";
 
-/// The only key whose file may be missing without an error, because released versions allow that.
-const CENTRAL_PASSWORD: &str = "central.sasl.password_file";
-
 /// The outcome of checking all files.
 #[derive(Default)]
 pub struct Findings {
@@ -53,7 +50,6 @@ impl Config {
                 Some(access_hint) => findings
                     .warnings
                     .push((path, format!("{message}; {access_hint}"))),
-                None if key == CENTRAL_PASSWORD => findings.warnings.push((path, message)),
                 None => findings.problems.push(self.problem(&key, message)),
             }
         }

@@ -247,6 +247,16 @@ fn a_mistake_names_its_variable() {
 }
 
 #[test]
+fn the_missing_password_file_of_central_is_a_mistake_like_any_other() {
+    let text = "[central]\nbootstrap = ['k:1']\ntls.enabled = true\n\
+                sasl = { mechanism = 'PLAIN', user = 'north' }";
+    let config = read(text, &[("CENTRAL__SASL__PASSWORD_FILE", "/nowhere/a")]);
+    let problems = config.check_files().problems;
+    assert_eq!(problems.len(), 1);
+    assert_eq!(problems[0].key, "central.sasl.password_file");
+}
+
+#[test]
 fn a_secret_is_refused_and_not_repeated() {
     for (name, value, words) in [
         ("CENTRAL__SASL__PASSWORD", "hunter2", "SASL__PASSWORD_FILE?"),
