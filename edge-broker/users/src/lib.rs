@@ -8,8 +8,7 @@
 //! ```
 //! Each gateway of a site follows the same log, so a user added at one can connect to all.
 //!
-//! Quotas have a table of their own. Setting one therefore changes no right, and an older gateway
-//! of the site still reads every account.
+//! Quotas have a table of their own. Setting one therefore changes no right.
 
 mod files;
 mod settings;
@@ -32,7 +31,7 @@ pub const USERS: &str = "_users";
 /// The topic of the log that holds groups.
 const GROUPS: &str = "_groups";
 /// The topic of the log that holds quotas. They are stored separately from the accounts, so that
-/// setting one changes no rights, and so that an older gateway can still read every account.
+/// setting one changes no rights.
 const QUOTAS: &str = "_edge_quotas";
 
 /// Users, groups and files, and the accounts that follow from them.

@@ -169,8 +169,7 @@ async fn route(
     }
 }
 
-/// Whether a request is for `/ready?caught_up`. It is not a path of its own, because versions up to
-/// 0.7 ignore the query, and so the same `keepalived.conf` works with them.
+/// Whether a request is for `/ready?caught_up`.
 fn asks_caught_up(request: &Request<Incoming>) -> bool {
     let query = request.uri().query().unwrap_or_default();
     query.split('&').any(|word| word == "caught_up")

@@ -60,8 +60,7 @@ pub struct User {
 const REMOVED_MS: i64 = i64::MIN;
 
 impl User {
-    /// The entry that remains when a user is removed. Version 0.2 reads it as a locked user without
-    /// rights.
+    /// The entry that remains when a user is removed.
     pub fn tombstone() -> User {
         User {
             locked: true,
@@ -70,8 +69,8 @@ impl User {
         }
     }
 
-    /// Whether the user was removed, and has not been given a password or unlocked by version 0.2
-    /// since.
+    /// Whether the user was removed. A log of version 0.2 can have such an entry with a later
+    /// password or without its lock, which makes it a user again.
     pub fn is_tombstone(&self) -> bool {
         self.added_ms == REMOVED_MS && self.locked && self.password.is_none()
     }

@@ -13,7 +13,7 @@
 //! record names that gateway. If it fails, `cluster` fetches its wills from this module.
 //!
 //! A will is checked against the rights of its user when it is sent. So the sender in its record is
-//! the client id, a NUL and the [`Identity`] of the client. Version 0.2 does not read the sender.
+//! the client id, a NUL and the [`Identity`] of the client.
 
 mod births;
 mod deferred;

@@ -3,9 +3,6 @@
 //! Beyond a limit, dates become less exact, but a timestamp from an unset clock always keeps a
 //! correction. Such timestamps go into a **summary**: a synthetic boot whose stretches are the
 //! ranges of dates that those clocks showed. Like any other boot, it ended when the next one began.
-//!
-//! Version 0.3 has lower limits, and forgets what is beyond them. It reads all of this, because the
-//! stored form is the same.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
