@@ -31,7 +31,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("uplink", "alarm-codes base edge-site kafka-wire settings"),
     (
         "mqtt-door",
-        "base door edge-site history kafka-wire routes settings uplink",
+        "base door edge-site history kafka-wire routes settings",
     ),
     (
         "bridge",
@@ -50,7 +50,7 @@ const ARROWS: &[(&str, &str)] = &[
         "alarm-codes base durable edge-site host kafka-wire routes settings uplink",
     ),
     ("host", "base door edge-site settings"),
-    ("history", "base door edge-log edge-site host routes uplink"),
+    ("history", "base door edge-log edge-site host routes"),
     ("users", "base door edge-site"),
     (
         "membership",

@@ -5,12 +5,12 @@
 //! `devices/ID/messages/devicebound/#`. Properties follow in the topic, encoded like the query of a
 //! URL. The MQTT topic of a message travels as one of them, in both directions.
 
+use base::{percent_decode, percent_encode as encode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use mqtt_door::codec::packet::{Publish, PublishProperties};
 use ring::hmac;
-use uplink::url::{percent_decode, percent_encode as encode};
 
 use crate::config::OutConfig;
 

@@ -3,17 +3,12 @@
 #![no_main]
 #![allow(dead_code)]
 
-// The parser needs one file of that package, and the rest would take minutes to build.
-extern crate self as uplink;
-
 #[path = "../../edge-broker/mqtt-door/src/listener/http/chunks.rs"]
 mod chunks;
 #[path = "../../edge-broker/mqtt-door/src/listener/http/query.rs"]
 mod query;
 #[path = "../../edge-broker/mqtt-door/src/listener/http/request.rs"]
 mod request;
-#[path = "../../edge-broker/uplink/src/url.rs"]
-mod url;
 
 use libfuzzer_sys::fuzz_target;
 use request::Body;

@@ -11,6 +11,7 @@ pub mod date;
 mod escape;
 mod files;
 mod live;
+mod percent;
 pub mod pki;
 mod random;
 pub mod reactor;
@@ -26,6 +27,7 @@ pub use escape::{Syntax, escape, escape_as, is_printable_ascii, is_refused_in_mq
 pub use files::{Stamp, read_secret, replace_file, why_unreadable};
 pub use files::{is_exposed, is_image, read_text, text_reader};
 pub use live::Live;
+pub use percent::{percent_decode, percent_encode};
 pub use pki::pem::{certificates, private_key};
 pub use random::random;
 pub use reactor::{spawn, wake_after_turn};

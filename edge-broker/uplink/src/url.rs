@@ -1,6 +1,8 @@
-//! URL parsing and percent-encoding.
+//! Parses the URLs of servers and proxies.
 
-use std::fmt::{self, Write};
+use std::fmt;
+
+use base::percent_decode;
 
 /// The URL of a server or of a proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,31 +91,6 @@ impl fmt::Display for Server {
             false => write!(f, "{}:{}", self.host, self.port),
         }
     }
-}
-
-/// Encodes every byte but the unreserved characters of RFC 3986.
-pub fn percent_encode(text: &[u8]) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text {
-        match byte.is_ascii_alphanumeric() || b"-_.~".contains(byte) {
-            true => encoded.push(char::from(*byte)),
-            // Writing to a String cannot fail.
-            false => _ = write!(encoded, "%{byte:02X}"),
-        }
-    }
-    encoded
-}
-
-/// Reverses [`percent_encode`]. Invalid UTF-8 is replaced.
-pub fn percent_decode(mut text: &[u8]) -> String {
-    let mut decoded = Vec::with_capacity(text.len());
-    while let Some((first, rest)) = text.split_first() {
-        let digits = rest.get(..2).filter(|_| *first == b'%');
-        let escaped = digits.and_then(|two| u8::from_str_radix(str::from_utf8(two).ok()?, 16).ok());
-        decoded.push(escaped.unwrap_or(*first));
-        text = &rest[escaped.map_or(0, |_| 2)..];
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 
 use std::ops::Range;
 
+use base::percent_encode;
 use data_encoding::BASE64URL_NOPAD;
 use edge_site::LogPosition;
 use host::nearest::nearest;
 use host::units::{parse_duration_ms, show_time};
-use uplink::url::percent_encode;
 
 use crate::Pointer;
 

@@ -1,7 +1,8 @@
 //! The settings of an archive, which is an `[[uplink]]` with `s3` or `folder`.
 
+use base::percent_decode;
 use edge_site::CursorKind;
-use uplink::url::{Url, percent_decode};
+use uplink::url::Url;
 use uplink::{FileProblem, Files, Guarantee, Kind, Label, WrongKey, aws};
 
 use crate::LinkSettings;

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use base::percent_decode;
 use host::failure::{Exit, Failure};
 use host::nearest::nearest;
-use uplink::url::percent_decode;
 use uplink::{Kind, Label};
 
 use super::config::ArchiveConfig;

@@ -6,11 +6,11 @@
 //! Query engines turn `site` and `date` into columns. Offsets are padded to 20 digits, so that
 //! names sort in offset order.
 
+use base::percent_encode;
 use edge_site::{TopicId, TopicPartition};
 use host::times::parse_date;
 use host::units::show_day;
 use serde::{Deserialize, Serialize};
-use uplink::url::percent_encode;
 
 const DAY_MS: i64 = 86_400_000;
 const LAST_DAY: i64 = 2_932_896;

@@ -10,14 +10,13 @@ use std::sync::Arc;
 
 use alarm_codes::AlarmCode;
 use base::background::{self, BoxFuture};
-use base::wall_ms;
+use base::{percent_encode, wall_ms};
 use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER};
 use smol::lock::Mutex;
 use uplink::aws::{ALGORITHM, Keys, Signature, sha256};
 use uplink::http::{Client, Closes, Request, Response};
 use uplink::timeout::ANSWER_TIMEOUT;
-use uplink::url::percent_encode;
 use uplink::{Label, Meter, Problem, quote};
 
 use super::config::{ArchiveConfig, CREDENTIALS_FILE, Location};

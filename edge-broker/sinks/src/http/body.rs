@@ -3,12 +3,12 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use base::percent_encode;
 use bytes::Bytes;
 use edge_site::{TopicId, TopicPartition};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use routes::View;
-use uplink::url::percent_encode;
 
 use super::config::{Format, HttpSettings};
 use super::influx::{self, Written};

@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 
 use alarm_codes::AlarmCode;
 use base::background::{self, BoxFuture};
+use base::{percent_decode, percent_encode};
 use smol::lock::Mutex;
 use uplink::check::{Check, Outcome, Step};
 use uplink::clock::ServerClock;
 use uplink::http::{Client, Closes, Request, Response};
-use uplink::url::{Url, percent_decode, percent_encode};
+use uplink::url::Url;
 use uplink::{ConnectError, Kind, Label, Meter, Problem, Stage, quote};
 
 use super::body::Body;

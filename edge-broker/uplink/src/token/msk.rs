@@ -1,10 +1,10 @@
 //! Creates Amazon MSK tokens. A token is a URL signed with Signature Version 4 and encoded as
 //! base64url. This module does no I/O.
 
+use base::percent_encode;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 
 use crate::aws::{ALGORITHM, Keys, Signature, sha256};
-use crate::url::percent_encode;
 
 const SERVICE: &str = "kafka-cluster";
 const LIFETIME_S: u32 = 900;

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use base::wall_ms;
+use base::{percent_encode, wall_ms};
 use data_encoding::BASE64;
 use serde_json::Value;
 
 use super::response::{BYTES_MAX, Token};
 use super::{NoToken, SECRET_FILE};
 use crate::http::{Client, Request, Response};
-use crate::url::{Url, percent_encode};
+use crate::url::Url;
 use crate::{Dialer, TlsOptions, quote};
 
 const EXAMPLE: &str = "https://login.example.com/oauth2/token";

@@ -1,7 +1,7 @@
 //! Reads the query of a URL: the retain flag, a login and the fields of a message. Does no I/O.
 
+use base::percent_decode;
 use serde_json::{Number, Value};
-use uplink::url::percent_decode;
 
 /// The names under which weather stations send their login, as Weather Underground defined them.
 const USER: &str = "ID";

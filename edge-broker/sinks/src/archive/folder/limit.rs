@@ -12,7 +12,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use uplink::url::percent_encode;
+use base::percent_encode;
 
 use super::{if_found, list};
 use crate::archive::name::{Day, FileName};
