@@ -22,9 +22,6 @@ const DENIALS_MAX: u32 = 100;
 const FAILED_PROBES_MAX: u32 = 2;
 /// At most this many probes that have failed are remembered.
 const REMEMBERED_PROBES_MAX: usize = 128;
-/// The backoff range for a parked topic. With jitter, the first wait is 30 s on average.
-const PARK_MS_MIN: Ms = 40_000;
-const PARK_MS_MAX: Ms = 900_000;
 /// The backoff range for a broker that may only be busy, and so may recover by itself.
 const BUSY_MS_MIN: Ms = 20_000;
 const BUSY_MS_MAX: Ms = 120_000;
@@ -296,21 +293,24 @@ impl Topic {
     }
 
     fn begin_search(&mut self, now: Ms) {
-        let ms_max = Backoff::for_bytes(std::mem::take(&mut self.wasted_bytes));
-        let mut backoff = Backoff::new(BUSY_MS_MIN, BUSY_MS_MAX.max(ms_max), now);
-        if self.search.is_none() {
-            backoff = Backoff::new(PARK_MS_MIN.max(ms_max / 32), PARK_MS_MAX.max(ms_max), now);
+        let wasted_bytes = std::mem::take(&mut self.wasted_bytes);
+        if self.searches == 0 {
+            self.searched_since = now;
+        }
+        let age_ms = now - self.searched_since;
+        let wait_ms = if self.search.is_some() {
+            let ms_max = BUSY_MS_MAX.max(Backoff::for_bytes(wasted_bytes));
+            let wait_ms = Backoff::new(BUSY_MS_MIN, ms_max, now).wait(self.searches + 1);
+            wait_ms.min(Backoff::for_age(age_ms))
+        } else {
             self.search = Some(Search::new(Cause::Denied, self.searches));
             self.parked_at = Some(now);
             self.was_denied = true;
             self.suspect = None;
-        }
-        if self.searches == 0 {
-            self.searched_since = now;
-        }
+            Backoff::for_parked(self.searches + 1, age_ms, wasted_bytes)
+        };
         self.searches += 1;
-        let wait_ms_max = Backoff::for_age(now - self.searched_since);
-        self.retry_at = Some(now + backoff.wait(self.searches).min(wait_ms_max));
+        self.retry_at = Some(now + wait_ms);
         self.rewind();
     }
 
