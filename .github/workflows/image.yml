@@ -16,7 +16,7 @@ jobs:
       REGISTRY_AUTH_FILE: /tmp/registry.json
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends buildah ca-certificates gh git
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - run: gh release download "$GITHUB_REF_NAME" -D files -p 'edge-broker-image_*' -p SHA256SUMS
       - run: echo "$GH_TOKEN" | buildah login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY"

@@ -11,11 +11,11 @@ jobs:
     timeout-minutes: 120
     container: { image: "rust:1.100-bookworm", options: --init }
     steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - run: git config --system safe.directory '*'
       - run: edge-broker/package/build --only ${{ matrix.target }}
-      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with:
           name: program-${{ matrix.target }}
           path: target/cross/package/*/edge-broker # The artifact keeps the folder of the target.
@@ -28,13 +28,13 @@ jobs:
     # buildah needs the privileges.
     container: { image: "rust:1.100-bookworm", options: --privileged --init }
     steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - run: git config --system safe.directory '*'
-      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
         with: { pattern: program-*, merge-multiple: true, path: target/programs }
       - run: >-
           edge-broker/package/release --programs target/programs
           --only amd64 --only aarch64 --only armv7 --only armv6
-      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with: { name: packages, path: "target/cross/edge-broker-*/*", if-no-files-found: error }

@@ -13,11 +13,11 @@ jobs:
     timeout-minutes: 360
     container: { image: "rust:1.100-bookworm", options: --privileged --init }
     steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/setup
       - run: edge-broker/package/release --unsigned --step ${{ matrix.step }}
-      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with: { name: "step-${{ matrix.step }}", path: target/cross/steps, if-no-files-found: error }
   program:
     strategy:
@@ -27,11 +27,11 @@ jobs:
     timeout-minutes: 240
     container: { image: "rust:1.100-bookworm", options: --init }
     steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { fetch-depth: 0, persist-credentials: false }
       - run: git config --system safe.directory '*'
       - run: edge-broker/package/release --unsigned --step ${{ matrix.step }}
-      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with: { name: "step-${{ matrix.step }}", path: target/cross/steps, if-no-files-found: error }
   files:
     needs: [test, program]
@@ -39,26 +39,26 @@ jobs:
     timeout-minutes: 120
     container: { image: "rust:1.100-bookworm", options: --privileged --init }
     steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { fetch-depth: 0, persist-credentials: false }
       - run: git config --system safe.directory '*'
       # These are for the C library.
       - run: >-
           rustup target add thumbv6m-none-eabi thumbv7m-none-eabi thumbv7em-none-eabihf
           riscv32imc-unknown-none-elf
-      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
         with: { pattern: step-*, merge-multiple: true, path: target/cross/steps }
       - run: edge-broker/package/release --unsigned --step files
-      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+      - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with: { name: release, path: "target/cross/edge-broker-*/*", if-no-files-found: error }
   sign:
     needs: files
     runs-on: ubuntu-latest
     permissions: { contents: write }
     steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
-      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
+      - uses: actions/download-artifact@9000827ccba6bdab643e8b6fd33ac0654aef8333 # v8.0.2
         with: { name: release, path: target/cross }
       - run: |
           install -m 600 /dev/stdin "$RUNNER_TEMP/key" <<<"$KEY"

@@ -25,7 +25,7 @@ jobs:
     env: { EDGE_SOAK_S: 1800 } # With an hour for each soak test, lan-long could exceed that limit.
     container: { image: "rust:1.100-bookworm", options: --privileged --init }
     steps:
-      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/setup
       - run: ${{ matrix.command }}

@@ -11,12 +11,12 @@ runs:
         rustup target add thumbv7m-none-eabi riscv32imc-unknown-none-elf
         echo CARGO_INCREMENTAL=0 >>"$GITHUB_ENV"
     # The Go of Debian 12 is too old for the Kafka client.
-    - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
+    - uses: actions/setup-go@d8cbb8045d7f43706b9177cceb36c1f91a6644d5 # v7.1.0
       with: { go-version: stable, cache: false }
-    - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+    - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3.2.1
       with: { micromamba-binary-path: /usr/local/bin/micromamba, init-shell: none, post-cleanup: none }
     # It has the tools and the dependencies of the tests. Programs that ship are built from nothing.
-    - uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+    - uses: actions/cache@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
       with:
         key: tests-${{ hashFiles('Cargo.*', 'tests/run', 'tests/*/install', '.ci/*') }}
         path: |
