@@ -41,7 +41,7 @@ pub use self::triggers::Triggers;
 pub use self::window::Periods;
 use self::window::{Settings, Windows};
 use crate::cursor_name;
-use crate::expr::{Fields, LastValues, Row, Select};
+use crate::expr::{LastValues, Needs, Row, Select};
 use crate::sparkplug::Births;
 
 /// A compiled rule.
@@ -52,7 +52,7 @@ pub struct Rule {
     pub select: Option<Select>,
     pub reduction: Reduction,
     pub keys_max: usize,
-    pub fields: Fields,
+    pub needs: Needs,
     pub publishing: Option<Publishing>,
 }
 

@@ -7,6 +7,7 @@
 // Without the SQL parser, most kinds of expression are never constructed.
 #![cfg_attr(not(feature = "sql"), allow(dead_code))]
 
+mod binder;
 mod faults;
 mod latest;
 mod path;
@@ -23,6 +24,7 @@ use std::cmp::Ordering;
 use jiff::tz::TimeZone;
 use serde_json::Value as Json;
 
+pub use self::binder::{Binder, Needs};
 pub use self::faults::{Faults, Fields};
 pub use self::latest::{Affixes, LastValue, LastValues, Lookups};
 use self::path::Part;
@@ -101,7 +103,7 @@ pub enum Expr {
     Call(Function, Vec<Expr>),
     /// The arguments of `latest`, and the path into its value.
     Latest(Vec<Expr>, Vec<Part>),
-    /// The hidden last argument of a function of local time. [`Fields::add`] sets the site's zone.
+    /// The hidden last argument of a function of local time. [`Binder`] sets the site's zone.
     Zone(TimeZone),
 }
 
@@ -115,7 +117,7 @@ pub enum Column {
     WindowStart,
     WindowEnd,
     Silent,
-    /// The name of the site. [`Fields::add`] replaces it with a literal.
+    /// The name of the site. [`Binder::bind`] replaces it with a literal.
     Site,
 }
 

@@ -50,7 +50,7 @@ impl Needs {
     pub fn of(rule: &Rule) -> Needs {
         Needs {
             mqtt_topics: rule.shape.topics.clone(),
-            latest: rule.fields.latest.clone(),
+            latest: rule.needs.latest.clone(),
             births: rule.shape.decodes_sparkplug,
         }
     }

@@ -124,7 +124,10 @@ impl Review {
     }
 
     fn add_faults(&mut self, config: &RuleConfig, counts: &Counts) {
-        let fields = config.compile().map(|it| it.fields).unwrap_or_default();
+        let fields = config
+            .compile()
+            .map(|it| it.needs.fields)
+            .unwrap_or_default();
         let mut add = |count: u64, field_set, what: &str, remedy: &str| {
             if count > 0 {
                 let names = fields.names(field_set);

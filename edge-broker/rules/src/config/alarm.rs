@@ -1,11 +1,12 @@
 //! Expands `alarm` and `clear` into a rule that retains each change of a condition. Does no I/O.
 
+use jiff::tz::TimeZone;
 use serde_json::json;
 
 use super::compile::expression;
 use super::{Problem, RuleConfig, is_set, wrong};
 use crate::engine::{Band, Reduction};
-use crate::expr::{Expr, Fields, Function, Select};
+use crate::expr::{Binder, Expr, Function, Select};
 
 /// The settings that an alarm decides by itself, each with the reason.
 const DECIDED: [(&str, &str); 7] = [
@@ -67,18 +68,19 @@ impl RuleConfig {
     }
 
     fn watches_one_topic(&self) -> bool {
-        let filter = expression("where", &self.filter, &mut Fields::default());
+        let mut binder = Binder::new("", &TimeZone::UTC);
+        let filter = expression("where", &self.filter, &mut binder);
         let topics = filter.ok().flatten().and_then(|it| it.required_topics());
         !is_set(&self.key) && !is_set(&self.each) && topics.is_some_and(|it| it.is_single())
     }
 
     /// The payload of an alarm, and the deadband that notices its changes.
-    pub(super) fn alarm_output(&self, fields: &mut Fields) -> Result<(Select, Reduction), Problem> {
+    pub(super) fn alarm_output(&self, binder: &mut Binder) -> Result<(Select, Reduction), Problem> {
         let conditions = [
-            expression("alarm", &self.alarm, fields)?,
-            expression("clear", &self.clear, fields)?,
+            expression("alarm", &self.alarm, binder)?,
+            expression("clear", &self.clear, binder)?,
         ];
-        if self.silence_s > 0 && !fields.has_silent {
+        if self.silence_s > 0 && !binder.needs.has_silent {
             return wrong("silence_s", "has no effect: write alarm = \"silent\"");
         }
         let state = Expr::Call(Function::Alarm, conditions.into_iter().flatten().collect());

@@ -5,7 +5,7 @@ use super::publishing::EXAMPLE;
 use super::{Problem, RuleConfig, is_set, wrong};
 use crate::Zone;
 use crate::engine::{Band, Reduction, Rule, Shape};
-use crate::expr::{self, Expr, Fields, Function, Mistake, Path, Select, Topics};
+use crate::expr::{self, Binder, Expr, Function, Mistake, Path, Select, Topics};
 use crate::sparkplug::NAMESPACE;
 
 impl RuleConfig {
@@ -20,31 +20,32 @@ impl RuleConfig {
 
     fn compile_expanded(&self, site: &str, zone: &Zone) -> Result<Rule, Problem> {
         self.check_publishing()?;
-        let mut fields = Fields::at_site(site, &zone.offsets);
-        let mut shape = self.shape(&mut fields)?;
+        let mut binder = Binder::new(site, &zone.offsets);
+        let mut shape = self.shape(&mut binder)?;
         let (select, reduction) = if self.is_alarm() {
-            let (select, reduction) = self.alarm_output(&mut fields)?;
+            let (select, reduction) = self.alarm_output(&mut binder)?;
             (Some(select), reduction)
         } else {
-            let reduction = self.reduction(&mut fields, zone)?;
-            (self.selection(&mut fields)?, reduction)
+            let reduction = self.reduction(&mut binder, zone)?;
+            (self.selection(&mut binder)?, reduction)
         };
-        if shape.each.is_none() && fields.uses_item() {
+        let needs = binder.needs;
+        if shape.each.is_none() && needs.fields.uses_item() {
             let remedy = "name its list, as in each = \"payload.values\"";
             return wrong(
                 "each",
                 format!("is missing, but the rule uses item: {remedy}"),
             );
         }
-        shape.members = fields.members();
+        shape.members = needs.fields.members();
         Ok(Rule {
             name: self.name.clone(),
-            publishing: self.publishing(shape.mqtt_topic.as_ref(), &fields)?,
+            publishing: self.publishing(shape.mqtt_topic.as_ref(), &needs)?,
             shape,
             select,
             reduction,
             keys_max: self.keys_max,
-            fields,
+            needs,
         })
     }
 
@@ -57,9 +58,9 @@ impl RuleConfig {
         }
     }
 
-    fn shape(&self, fields: &mut Fields) -> Result<Shape, Problem> {
-        let each = expression("each", &self.each, fields)?;
-        let is_foreign = fields.uses_item() || !fields.latest.is_empty();
+    fn shape(&self, binder: &mut Binder) -> Result<Shape, Problem> {
+        let each = expression("each", &self.each, binder)?;
+        let is_foreign = binder.needs.fields.uses_item() || !binder.needs.latest.is_empty();
         if is_foreign || matches!(each, Some(Expr::Literal(_) | Expr::Column(_))) {
             let needed = "needs a list in payload, as in \"payload.values\"";
             return wrong("each", format!("{needed}: {}", self.each));
@@ -68,7 +69,7 @@ impl RuleConfig {
             true => ("publish", &self.publish),
             false => ("mqtt_topic", &self.mqtt_topic),
         };
-        let mqtt_topic = expression(key, text, fields)?;
+        let mqtt_topic = expression(key, text, binder)?;
         if mqtt_topic
             .as_ref()
             .is_some_and(|it| !routes::is_output_topic(example(it).as_bytes()))
@@ -76,7 +77,7 @@ impl RuleConfig {
             let needed = "needs a topic without +, # and a leading $, as in \"topic || '/mean'\"";
             return wrong(key, format!("{needed}: {text}"));
         }
-        let filter = expression("where", &self.filter, fields)?;
+        let filter = expression("where", &self.filter, binder)?;
         let topics = if self.decodes_sparkplug() {
             // Births count whatever `where` says.
             Some(Topics::with_prefix(NAMESPACE))
@@ -91,13 +92,13 @@ impl RuleConfig {
             each,
             list_identity: format!("{}\0{}", self.each, self.decode),
             filter,
-            key: expression("key", &self.key, fields)?,
+            key: expression("key", &self.key, binder)?,
             mqtt_topic,
-            timestamp: expression("timestamp", &self.timestamp, fields)?,
+            timestamp: expression("timestamp", &self.timestamp, binder)?,
         })
     }
 
-    fn selection(&self, fields: &mut Fields) -> Result<Option<Select>, Problem> {
+    fn selection(&self, binder: &mut Binder) -> Result<Option<Select>, Problem> {
         let has_window = self.window_s > 0;
         let mut select = match (self.select.trim_end(), self.payload.trim_end()) {
             ("", "") => return Ok(None),
@@ -107,20 +108,20 @@ impl RuleConfig {
         select
             .fields
             .iter_mut()
-            .for_each(|it| fields.add(&mut it.1));
+            .for_each(|it| binder.bind(&mut it.1));
         select
             .aggregates
             .iter_mut()
-            .for_each(|it| fields.add(&mut it.1));
+            .for_each(|it| binder.bind(&mut it.1));
         Ok(Some(select))
     }
 
-    fn reduction(&self, fields: &mut Fields, zone: &Zone) -> Result<Reduction, Problem> {
+    fn reduction(&self, binder: &mut Binder, zone: &Zone) -> Result<Reduction, Problem> {
         let mut identity = self.scope();
         let mut bands = Vec::new();
         for text in &self.deadband {
             let (name, mut band) = band(text)?;
-            fields.add(&mut band.value);
+            binder.bind(&mut band.value);
             identity = identity + &name + "\0";
             bands.push(band);
         }
@@ -160,13 +161,13 @@ fn problem_of(key: &'static str, Mistake(reason): Mistake) -> Problem {
 pub(super) fn expression(
     key: &'static str,
     text: &str,
-    fields: &mut Fields,
+    binder: &mut Binder,
 ) -> Result<Option<Expr>, Problem> {
     let mut expr = match text.trim_end() {
         "" => return Ok(None),
         text => expr::condition(text).map_err(|it| problem_of(key, it))?,
     };
-    fields.add(&mut expr);
+    binder.bind(&mut expr);
     Ok(Some(expr))
 }
 

@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Problem, RuleConfig, is_set, wrong};
 use crate::engine::{Delay, Publishing};
-use crate::expr::{Column, Expr, Fields, Function, Row};
+use crate::expr::{Column, Expr, Function, Needs, Row};
 
 /// The settings that apply only to publishing rules.
 const KEYS: [&str; 6] = [
@@ -162,9 +162,9 @@ impl RuleConfig {
     pub(super) fn publishing(
         &self,
         topic: Option<&Expr>,
-        fields: &Fields,
+        needs: &Needs,
     ) -> Result<Option<Publishing>, Problem> {
-        if fields.has_silent && self.silence_s == 0 {
+        if needs.has_silent && self.silence_s == 0 {
             let remedy = "write silence_s = 300, or payload.silent for a field";
             return wrong(
                 "silence_s",
@@ -188,7 +188,7 @@ impl RuleConfig {
         Ok(Some(Publishing {
             retain: self.retain,
             expiry_ms: self.expiry_s_in_force() * 1000,
-            reads_payload: !fields.is_empty(),
+            reads_payload: !needs.fields.is_empty(),
             delay: match (self.silence_s, self.hold_s) {
                 (0, 0) => Delay::None,
                 (0, _) => Delay::Hold,

@@ -11,7 +11,7 @@ const DAY_S: u64 = 86_400;
 impl RuleConfig {
     /// Whether the rule's output depends on the site's time zone.
     pub fn needs_time_zone(&self) -> bool {
-        is_set(&self.window_from) || self.compile().is_ok_and(|it| it.fields.has_local_time)
+        is_set(&self.window_from) || self.compile().is_ok_and(|it| it.needs.has_local_time)
     }
 
     /// The periods of the rule's windows, if it has any.

@@ -61,7 +61,7 @@ impl Triggers {
                 Some(Deadband::new(bands, "", publishing.delay_ms, KEYS_MAX))
             }
         };
-        let needs_context = rule.shape.decodes_sparkplug || !rule.fields.latest.is_empty();
+        let needs_context = rule.shape.decodes_sparkplug || !rule.needs.latest.is_empty();
         // Such a rule watches steady readings, of which nothing here could tell the changes.
         if needs_context && deadband.is_some() {
             return;

@@ -5,9 +5,7 @@
 use std::cell::Cell;
 use std::ops::BitOrAssign;
 
-use jiff::tz::TimeZone;
-
-use super::{Affixes, Column, Expr, Part, Path, Row, Value};
+use super::{Expr, Part, Path, Row};
 
 /// The bit shared by all values that are not fields, and by a rule's fields after the 63rd.
 const UNNAMED: u64 = 1 << 63;
@@ -30,50 +28,17 @@ impl BitOrAssign for Faults {
 #[derive(Debug, Default)]
 pub struct Fields {
     paths: Vec<Path>,
-    /// Whether any expression names `silent`.
-    pub has_silent: bool,
-    /// Whether any expression needs the time of day.
-    pub has_local_time: bool,
-    /// The topics that each call of `latest` can ask for.
-    pub latest: Vec<Affixes>,
-    site: String,
-    zone: Option<TimeZone>,
 }
 
 impl Fields {
-    pub fn at_site(site: &str, zone: &TimeZone) -> Fields {
-        Fields {
-            site: site.to_owned(),
-            zone: Some(zone.clone()),
-            ..Fields::default()
+    /// Adds a field unless it is known, and returns its bit.
+    pub(super) fn add(&mut self, path: &Path) -> u64 {
+        let known = self.paths.iter().position(|it| it == path);
+        let position = known.unwrap_or(self.paths.len());
+        if known.is_none() {
+            self.paths.push(path.clone());
         }
-    }
-
-    /// Gives each field of an expression its bit, and `site` and the zone their values.
-    pub fn add(&mut self, expr: &mut Expr) {
-        match expr {
-            Expr::Field(path, bit) => {
-                let position = self.paths.iter().position(|it| it == path);
-                *bit = 1 << position.unwrap_or(self.paths.len()).min(63);
-                if position.is_none() {
-                    self.paths.push(path.clone());
-                }
-            }
-            Expr::Call(_, arguments) => arguments.iter_mut().for_each(|it| self.add(it)),
-            Expr::Latest(arguments, _) => {
-                arguments.iter_mut().for_each(|it| self.add(it));
-                self.latest.push(Affixes::of(&arguments[0]));
-            }
-            Expr::Zone(zone) => {
-                self.has_local_time = true;
-                *zone = self.zone.clone().unwrap_or(TimeZone::UTC);
-            }
-            Expr::Column(Column::Silent) => self.has_silent = true,
-            Expr::Column(Column::Site) => {
-                *expr = Expr::Literal(Value::Text(self.site.clone().into()));
-            }
-            _ => {}
-        }
+        1 << position.min(63)
     }
 
     pub fn is_empty(&self) -> bool {

@@ -11,7 +11,7 @@ use jiff::tz::TimeZone;
 use self::tokenizer::{Kind, Token};
 use self::tokens::Tokens;
 use super::path::Part;
-use super::{Affixes, Aggregate, Column, Expr, Fields, Fragment, Function};
+use super::{Affixes, Aggregate, Binder, Column, Expr, Fragment, Function};
 use super::{Mistake, Path, Select, Value};
 
 /// This limit and `OPERATORS_IN_A_ROW_MAX` together bound the stack that an expression needs.
@@ -511,7 +511,7 @@ impl<'a> Parser<'a> {
             return self.error_at(start, &format!("a window has many messages: {remedy}"));
         }
         let mut topic = arguments[0].clone();
-        Fields::at_site("site", &TimeZone::UTC).add(&mut topic);
+        Binder::new("site", &TimeZone::UTC).bind(&mut topic);
         if !Affixes::of(&topic).is_anchored() {
             let needed =
                 "needs a topic that begins with a fixed level, without +, # or a leading $";

@@ -183,8 +183,9 @@ fn a_fault_is_noted_unless_the_expression_provides_for_it() {
         ("payload.n / 0", "", ""),
     ] {
         let mut expr = condition(text).unwrap();
-        let mut fields = Fields::default();
-        fields.add(&mut expr);
+        let mut binder = Binder::new("site", &TimeZone::UTC);
+        binder.bind(&mut expr);
+        let fields = binder.needs.fields;
         let row = Row {
             payload: Some(&payload),
             faults: Some(&Cell::default()),
