@@ -10,8 +10,28 @@ use load_generator::{Book, Id, Verdict, compare};
 
 use super::payloads::{PayloadDigest, Payloads, name};
 
-/// The messages found at each of two destinations, by partition and in stored order.
-pub struct Found(pub [(Destination, Vec<Vec<PayloadDigest>>); 2]);
+/// The messages found at each of two destinations.
+pub struct Found {
+    /// The log that took the messages from the devices.
+    pub origin: Stored,
+    /// The uplink's server, or the log of the other gateway.
+    pub copy: Stored,
+}
+
+/// The messages at one destination.
+#[derive(Default)]
+pub struct Stored {
+    pub destination: Destination,
+    /// The messages of each partition, in stored order.
+    pub partitions: Vec<Vec<PayloadDigest>>,
+}
+
+/// The number of acknowledged messages found at one destination.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Count {
+    pub destination: Destination,
+    pub messages: u64,
+}
 
 /// A place where a message should be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -86,15 +106,17 @@ impl fmt::Display for Missing {
 pub struct Findings {
     /// The number of acknowledged messages.
     pub acked: u64,
-    /// The number of acknowledged messages found at each destination.
-    pub found: [(Destination, u64); 2],
+    /// What the log that took the messages has of them.
+    pub origin: Count,
+    /// What the uplink's server or the other gateway has of them.
+    pub copy: Count,
     /// The number of acknowledged messages missing from at least one destination.
     pub lost: u64,
     /// Every missing message, in the order of the devices.
     pub missing: Vec<Missing>,
     /// Messages stored after a later message from the same device, at either destination.
     pub order_broken: u64,
-    /// Duplicates at the first destination that a device's retransmission explains.
+    /// Duplicates at the origin that a device's retransmission explains.
     pub repeated: u64,
     /// Duplicates that no device can have caused.
     pub unexplained: u64,
@@ -109,22 +131,27 @@ impl Findings {
     pub fn pass(&self) -> bool {
         // When a device switches gateways, its new messages can overtake its last ones at the old
         // gateway.
-        let devices_move = matches!(self.found[0].0, Destination::LogOf(_));
+        let devices_move = matches!(self.origin.destination, Destination::LogOf(_));
         self.lost == 0
             && self.acked > 0
             && (self.order_broken == 0 || devices_move)
             && self.unexplained == 0
             && self.foreign == 0
-            && (self.repeated_later == 0 || self.found[1].0 == Destination::Upstream)
+            && (self.repeated_later == 0 || self.copy.destination == Destination::Upstream)
     }
 
     /// The number of duplicates caused by the uplink, if the demo has one.
     pub fn repeated_by_uplink(&self) -> Option<u64> {
         let has_uplink = matches!(
-            self.found[1].0,
+            self.copy.destination,
             Destination::Central | Destination::Upstream
         );
         has_uplink.then_some(self.repeated_later)
+    }
+
+    /// The counts at both destinations.
+    pub fn counts(&self) -> [Count; 2] {
+        [self.origin, self.copy]
     }
 
     /// The total number of duplicates.
@@ -136,42 +163,41 @@ impl Findings {
 /// Compares the devices' book with what was found.
 pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
     let sent = payloads.sent(book);
-    let verdicts = found.0.each_ref().map(|(destination, partitions)| {
+    let judge = |stored: &Stored| {
         // A device has one key, so all its messages are in one partition.
-        let records = partitions.iter().flatten();
+        let records = stored.partitions.iter().flatten();
         let records = records.map(|payload_digest| Some((*sent.get(payload_digest)?, ())));
         let times = |(device, n): Id| book.devices[device as usize][n as usize].times;
-        let copies = |id| destination.copies_max(times(id));
-        (*destination, compare(records, book.acked_ids(), copies))
-    });
-    let missing = verdicts.iter();
-    let missing =
-        missing.flat_map(|(destination, verdict)| missing_at(payloads, verdict, *destination));
-    let mut missing: Vec<Missing> = missing.collect();
+        let copies = |id| stored.destination.copies_max(times(id));
+        compare(records, book.acked_ids(), copies)
+    };
+    let origin = judge(&found.origin);
+    let copy = judge(&found.copy);
+    let mut missing = missing_at(payloads, &origin, found.origin.destination);
+    missing.extend(missing_at(payloads, &copy, found.copy.destination));
     missing.sort_by_key(|missing| missing.message);
     let acked = book.acked_ids().count() as u64;
-    let sum = |count: fn(&Verdict) -> usize| {
-        let counts = verdicts.iter().map(|(_, verdict)| count(verdict) as u64);
-        counts.sum::<u64>()
+    let count = |stored: &Stored, verdict: &Verdict| Count {
+        destination: stored.destination,
+        messages: acked - verdict.lost.len() as u64,
     };
-    let [(_, first), (second_destination, second)] = &verdicts;
-    let twice_in_first = first.repeats + first.doubled.len();
-    let later = second.repeats.saturating_sub(twice_in_first) as u64;
+    let sum = |count: fn(&Verdict) -> usize| (count(&origin) + count(&copy)) as u64;
+    let twice_in_origin = origin.repeats + origin.doubled.len();
+    let later = copy.repeats.saturating_sub(twice_in_origin) as u64;
     // The gateways of a site share one log, so a duplicate that only one of them has is
     // unexplained.
-    let (repeated_later, unexplained) = match second_destination {
+    let (repeated_later, unexplained) = match found.copy.destination {
         Destination::Central | Destination::Upstream => (later, 0),
         Destination::Log | Destination::LogOf(_) => (0, later),
     };
     Findings {
         acked,
-        found: verdicts
-            .each_ref()
-            .map(|(destination, verdict)| (*destination, acked - verdict.lost.len() as u64)),
+        origin: count(&found.origin, &origin),
+        copy: count(&found.copy, &copy),
         lost: missing.chunk_by(|a, b| a.id == b.id).count() as u64,
         missing,
         order_broken: sum(|verdict| verdict.disordered.len()),
-        repeated: first.repeats as u64,
+        repeated: origin.repeats as u64,
         unexplained: unexplained + sum(|verdict| verdict.doubled.len()),
         repeated_later,
         foreign: sum(|verdict| verdict.foreign),

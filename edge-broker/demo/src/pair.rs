@@ -23,11 +23,10 @@ use smol::future::zip;
 
 use self::gateways::Gateway;
 use self::picture::{Counters, Watch};
-use super::check::{Destination, Found};
+use super::check::{Destination, Found, Stored};
 use super::disk::{self, Folder};
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
 use super::metrics::Metrics;
-use super::payloads::PayloadDigest;
 use super::picture::Head;
 use super::readback::stream;
 use super::report::Facts;
@@ -174,17 +173,20 @@ impl Pair {
         let _running = (first?, second?);
         wait_for_records(&specs, records).await;
         let mut unread = None;
-        let mut logs: Vec<(Destination, Vec<Vec<PayloadDigest>>)> = Vec::new();
+        let mut logs: Vec<Stored> = Vec::new();
         for (name, spec) in gateways::NAMES.into_iter().zip(&specs) {
             let destination = Destination::LogOf(name);
-            let log = stream(spec).await.unwrap_or_else(|failure| {
+            let partitions = stream(spec).await.unwrap_or_else(|failure| {
                 unread = Some((destination, failure.to_string()));
                 Vec::new()
             });
-            logs.push((destination, log));
+            logs.push(Stored {
+                destination,
+                partitions,
+            });
         }
-        let [first, second] = logs.try_into().unwrap_or_default();
-        Ok((Found([first, second]), unread))
+        let [origin, copy] = logs.try_into().unwrap_or_default();
+        Ok((Found { origin, copy }, unread))
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base::background;
 use load_generator::Field;
 
-use super::check::{Destination, Findings};
+use super::check::{Count, Destination, Findings};
 use super::metrics::Metrics;
 use super::{disk, text};
 
@@ -90,18 +90,23 @@ fn counts(findings: &Findings, facts: &Facts) -> Vec<String> {
     };
     let disorder = text::count(findings.order_broken);
     let mut rows = vec![row("acked to devices", &acked)];
-    rows.extend(findings.found.map(|(destination, count)| {
-        let row = row(
-            &format!("found in {destination}"),
-            &found(count, destination),
-        );
-        match destination {
-            Destination::Log | Destination::LogOf(_) => {
-                row + "   read from disk by a fresh process"
+    rows.extend(findings.counts().map(
+        |Count {
+             destination,
+             messages,
+         }| {
+            let row = row(
+                &format!("found in {destination}"),
+                &found(messages, destination),
+            );
+            match destination {
+                Destination::Log | Destination::LogOf(_) => {
+                    row + "   read from disk by a fresh process"
+                }
+                Destination::Central | Destination::Upstream => row,
             }
-            Destination::Central | Destination::Upstream => row,
-        }
-    }));
+        },
+    ));
     rows.push(row("lost", &lost));
     rows.push(row("order broken within a device", &disorder));
     rows.extend(duplicate_rows(findings));
@@ -115,7 +120,7 @@ fn counts(findings: &Findings, facts: &Facts) -> Vec<String> {
 fn duplicate_rows(findings: &Findings) -> Vec<String> {
     let why = "their PUBACK died with the gateway";
     let mut rows = vec![explained("repeated by devices", findings.repeated, why)];
-    let why = match findings.found[1].0 {
+    let why = match findings.copy.destination {
         Destination::Upstream => "MQTT's QoS 1 is at least once",
         _ => "exactly once allows none",
     };
@@ -189,9 +194,9 @@ fn verdict(findings: &Findings, facts: &Facts) -> Vec<String> {
         ];
     }
     let mut lines = missing(findings);
-    let found = findings.found.map(|(destination, count)| {
-        let (destination, count) = (destination.short(), text::count(count));
-        format!("in {destination} {count}")
+    let found = findings.counts().map(|count| {
+        let messages = text::count(count.messages);
+        format!("in {} {messages}", count.destination.short())
     });
     let breakdown = findings.repeated_by_uplink().map(|by_uplink| {
         let (by_devices, by_uplink) = (text::count(findings.repeated), text::count(by_uplink));
@@ -227,8 +232,8 @@ pub fn json(findings: &Findings, facts: &Facts) -> serde_json::Value {
         "written_bytes": facts.written_bytes,
         "payload_bytes": facts.payload_bytes,
     });
-    for (destination, count) in findings.found {
-        result[format!("in_{}", destination.short())] = count.into();
+    for count in findings.counts() {
+        result[format!("in_{}", count.destination.short())] = count.messages.into();
     }
     result
 }

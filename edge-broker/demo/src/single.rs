@@ -9,7 +9,7 @@ use std::time::Duration;
 use admin::api::EarlierPoint;
 
 use super::central::Central;
-use super::check::{Destination, Found};
+use super::check::{Destination, Found, Stored};
 use super::disk::{self, Folder};
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
 use super::picture::{self, Head, Locations};
@@ -131,7 +131,16 @@ impl Single {
             note(self.central.destination, error);
             Vec::new()
         });
-        let found = Found([(Destination::Log, log), (self.central.destination, central)]);
+        let found = Found {
+            origin: Stored {
+                destination: Destination::Log,
+                partitions: log,
+            },
+            copy: Stored {
+                destination: self.central.destination,
+                partitions: central,
+            },
+        };
         Ok((found, unread))
     }
 }

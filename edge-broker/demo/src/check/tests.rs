@@ -3,7 +3,7 @@
 use load_generator::book::{Book, Sent};
 use load_generator::{Id, Script};
 
-use super::{Destination, Findings, Found, Missing, check};
+use super::{Count, Destination, Findings, Found, Missing, Stored, check};
 use crate::payloads::{PayloadDigest, Payloads, payload_digest};
 
 const PAYLOADS: Payloads = Payloads { seed: 7 };
@@ -25,24 +25,40 @@ fn world() -> (Book, Found) {
         }
     }
     let log = vec![log];
-    let found = Found([(Destination::Log, log.clone()), (Destination::Central, log)]);
+    let found = Found {
+        origin: Stored {
+            destination: Destination::Log,
+            partitions: log.clone(),
+        },
+        copy: Stored {
+            destination: Destination::Central,
+            partitions: log,
+        },
+    };
     (book, found)
 }
 
 /// The only partition of the log.
 fn log(found: &mut Found) -> &mut Vec<PayloadDigest> {
-    &mut found.0[0].1[0]
+    &mut found.origin.partitions[0]
 }
 
 /// The same of central.
 fn central(found: &mut Found) -> &mut Vec<PayloadDigest> {
-    &mut found.0[1].1[0]
+    &mut found.copy.partitions[0]
 }
 
 fn expected() -> Findings {
     Findings {
         acked: 6,
-        found: [(Destination::Log, 6), (Destination::Central, 6)],
+        origin: Count {
+            destination: Destination::Log,
+            messages: 6,
+        },
+        copy: Count {
+            destination: Destination::Central,
+            messages: 6,
+        },
         ..Findings::default()
     }
 }
@@ -73,7 +89,14 @@ fn an_acked_id_missing_in_the_log_is_named_and_fails() {
     assert_eq!(
         findings,
         Findings {
-            found: [(Destination::Log, 5), (Destination::Central, 6)],
+            origin: Count {
+                destination: Destination::Log,
+                messages: 5
+            },
+            copy: Count {
+                destination: Destination::Central,
+                messages: 6
+            },
             lost: 1,
             missing,
             ..expected()
@@ -86,7 +109,7 @@ fn an_acked_id_missing_in_central_fails() {
     let (book, mut found) = world();
     central(&mut found).pop();
     let findings = check(&book, &PAYLOADS, &found);
-    let counts = findings.found.map(|(_, count)| count);
+    let counts = findings.counts().map(|it| it.messages);
     assert_eq!((counts, findings.lost), ([6, 5], 1));
     assert!(!findings.pass());
 }
@@ -146,7 +169,7 @@ fn a_copy_by_the_uplink_fails_unless_it_speaks_mqtt() {
         }
     );
     assert!(!findings.pass());
-    found.0[1].0 = Destination::Upstream;
+    found.copy.destination = Destination::Upstream;
     let findings = check(&book, &PAYLOADS, &found);
     assert_eq!(findings.repeated_by_uplink(), Some(1));
     assert!(findings.pass());
@@ -184,18 +207,27 @@ fn records_of_nobody_are_foreign() {
 
 #[test]
 fn a_run_in_which_nothing_was_acked_proves_nothing() {
-    let nothing = Found([(Destination::Log, vec![]), (Destination::Central, vec![])]);
+    let nothing = Found {
+        origin: Stored {
+            destination: Destination::Log,
+            partitions: vec![],
+        },
+        copy: Stored {
+            destination: Destination::Central,
+            partitions: vec![],
+        },
+    };
     assert!(!check(&Book::new(0), &PAYLOADS, &nothing).pass());
 }
 
 #[test]
 fn gateways_of_a_site_have_the_same_copies() {
     let (mut book, mut found) = world();
-    found.0[0].0 = Destination::LogOf("gw1");
-    found.0[1].0 = Destination::LogOf("gw2");
+    found.origin.destination = Destination::LogOf("gw1");
+    found.copy.destination = Destination::LogOf("gw2");
     book.devices[0][0].times = 2;
     let copy = log(&mut found)[0];
-    found.0[1].1[0].push(copy);
+    found.copy.partitions[0].push(copy);
     assert_eq!(check(&book, &PAYLOADS, &found).unexplained, 1);
     log(&mut found).push(copy);
     let findings = check(&book, &PAYLOADS, &found);

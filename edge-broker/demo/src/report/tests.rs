@@ -3,12 +3,19 @@
 use std::time::Duration;
 
 use super::{Facts, json, pass, report};
-use crate::check::{Destination, Findings, Missing};
+use crate::check::{Count, Destination, Findings, Missing};
 
 fn findings() -> Findings {
     Findings {
         acked: 51_874,
-        found: [(Destination::Log, 51_874), (Destination::Central, 51_874)],
+        origin: Count {
+            destination: Destination::Log,
+            messages: 51_874,
+        },
+        copy: Count {
+            destination: Destination::Central,
+            messages: 51_874,
+        },
         repeated: 31,
         ..Findings::default()
     }
@@ -57,7 +64,14 @@ fn a_bad_end_names_the_first_ten_missing_ids() {
         destination: Destination::Log,
     });
     let findings = Findings {
-        found: [(Destination::Log, 51_862), (Destination::Central, 51_874)],
+        origin: Count {
+            destination: Destination::Log,
+            messages: 51_862,
+        },
+        copy: Count {
+            destination: Destination::Central,
+            messages: 51_874,
+        },
         lost: 12,
         missing: missing.collect(),
         ..findings()
