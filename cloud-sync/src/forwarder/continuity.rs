@@ -41,6 +41,22 @@ const FRUITLESS_MAX: u32 = 8;
 /// Checks that are further apart do not count as a series.
 const SERIES_MS: Ms = 120_000;
 
+/// What follows from the response to a query of the check.
+enum Conclusion {
+    /// The check goes on with this query.
+    Ask(Step),
+    /// The producer's last batch is not ours, although we have sent none after the receipt.
+    ForeignBatch,
+    /// The log ends before the receipt, but the broker may only be lagging.
+    ShortLog,
+    /// Central has the receipt's batch.
+    Intact,
+    /// Central lacks the receipt's batch.
+    Lost,
+    /// Nothing proves either.
+    Unproven,
+}
+
 impl Continuity {
     pub fn is_checked(&self) -> bool {
         self.step == Step::Done
@@ -120,39 +136,57 @@ impl Partition {
         let Some(receipt) = receipt.filter(|_| step != Step::Topic) else {
             return self.note_ids_compared();
         };
-        let end = receipt.offsets.end;
-        self.continuity.step = match (step, finding) {
-            (_, Finding::Producer(Some(last))) if self.is_ours(&receipt, last) => {
-                return self.end_check(receipt.producer);
-            }
-            (_, Finding::Producer(Some(_))) if self.has_sent_nothing_after(&receipt) => {
-                // That points to a loss, so the check must not be given up.
+        match self.conclude_from(&receipt, finding, settings) {
+            Conclusion::Ask(next) => self.continuity.step = next,
+            // These two point to a loss, so the check must not be given up.
+            Conclusion::ForeignBatch => {
                 self.continuity.fruitless = 0;
-                Step::End
+                self.continuity.step = Step::End;
             }
-            (Step::Producer, Finding::Refused(UNSUPPORTED_VERSION)) => Step::EndAlone,
-            (Step::Producer, _) => Step::End,
-            (Step::EndAgain, Finding::End(central_end)) if *central_end < end => {
-                return self.note_lost(Loss::Truncated);
-            }
-            (_, Finding::End(central_end)) if *central_end < end => {
+            Conclusion::ShortLog => {
+                self.continuity.fruitless = 0;
+                self.continuity.step = Step::EndAgain;
                 self.not_before = now + LAG_MS;
-                self.continuity.fruitless = 0;
-                Step::EndAgain
             }
+            Conclusion::Intact => self.end_check(receipt.producer),
+            Conclusion::Lost => self.note_lost(Loss::Truncated),
+            Conclusion::Unproven => self.end_check(None),
+        }
+    }
+
+    fn conclude_from(
+        &self,
+        receipt: &Receipt,
+        finding: &Finding,
+        settings: &Settings,
+    ) -> Conclusion {
+        let end = receipt.offsets.end;
+        match (self.continuity.step, finding) {
+            (_, Finding::Producer(Some(last))) if self.is_ours(receipt, last) => Conclusion::Intact,
+            (_, Finding::Producer(Some(_))) if self.has_sent_nothing_after(receipt) => {
+                Conclusion::ForeignBatch
+            }
+            (Step::Producer, Finding::Refused(UNSUPPORTED_VERSION)) => {
+                Conclusion::Ask(Step::EndAlone)
+            }
+            (Step::Producer, _) => Conclusion::Ask(Step::End),
+            (Step::EndAgain, Finding::End(central_end)) if *central_end < end => Conclusion::Lost,
+            (_, Finding::End(central_end)) if *central_end < end => Conclusion::ShortLog,
             (Step::EndAlone, Finding::End(central_end)) if *central_end == end => {
-                return self.end_check(receipt.producer);
+                Conclusion::Intact
             }
-            (_, Finding::End(_)) if settings.read_back_bytes_max > 0 => Step::Batch,
+            (_, Finding::End(_)) if settings.read_back_bytes_max > 0 => {
+                Conclusion::Ask(Step::Batch)
+            }
             (_, Finding::Batches(seen, _)) => {
-                return match seen.first().and_then(|seen| receipt.is_same(seen)) {
-                    Some(true) => self.end_check(receipt.producer),
-                    Some(false) => self.note_lost(Loss::Truncated),
-                    None => self.end_check(None),
-                };
+                match seen.first().and_then(|seen| receipt.is_same(seen)) {
+                    Some(true) => Conclusion::Intact,
+                    Some(false) => Conclusion::Lost,
+                    None => Conclusion::Unproven,
+                }
             }
-            _ => return self.end_check(None),
-        };
+            _ => Conclusion::Unproven,
+        }
     }
 
     /// Whether a producer's last batch is the receipt's batch or one that we sent later. The
