@@ -18,6 +18,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use edge_log::{SliceSpan, StoredLog};
 use edge_site::{Held, LogPosition};
+use smol::lock::MutexGuardArc;
 
 pub use self::table::LastValue;
 use self::table::Table;
@@ -93,6 +94,62 @@ impl Known {
         } else {
             self.held.set(table.bytes());
         }
+    }
+}
+
+/// Brings the shared table up to date, by one slice in each step.
+///
+/// The steps run on other threads. An update owns the lock, which is therefore held to the end of a
+/// step even if the reader has gone meanwhile.
+struct Update {
+    cache: MutexGuardArc<Cache>,
+    all: Arc<Selection>,
+    /// All slices of the snapshot.
+    slices: Vec<SliceSpan>,
+    /// The slices that cannot change any more, and that the table lacks.
+    due: VecDeque<SliceSpan>,
+}
+
+impl Update {
+    fn begin(mut cache: MutexGuardArc<Cache>, all: Arc<Selection>, log: &dyn StoredLog) -> Update {
+        let slices = all.snapshot.slices(log, 0);
+        let stable = all.snapshot.stable_frame(log);
+        let known = cache.validate(&all, &slices);
+        let is_due = |it: &&SliceSpan| {
+            let is_final = it.sealed_at.is_some() && *it.frames.end() <= stable;
+            is_final && known.table.is_some() && !known.slices.contains(&it.number)
+        };
+        let due = slices.iter().filter(is_due).cloned().collect();
+        Update {
+            cache,
+            all,
+            slices,
+            due,
+        }
+    }
+
+    fn add_next_slice(mut self) -> Update {
+        if let Some(slice) = self.due.pop_front()
+            && let Some(known) = &mut self.cache.0
+        {
+            known.add(&self.all, &slice);
+        }
+        self
+    }
+
+    /// Returns a page from the shared table, and the slices that it lacks.
+    fn finish(mut self, filter: Filter, after: Bytes) -> (Table, Vec<SliceSpan>) {
+        if let Some(known) = &self.cache.0
+            && let Some(shared) = &known.table
+        {
+            self.slices.retain(|it| !known.slices.contains(&it.number));
+            let page = Table::new(Some(filter), Some(after), PAGE_TOPICS_MAX);
+            return (page.filled_from(shared), self.slices);
+        }
+        (
+            Table::new(Some(filter), Some(after), TOPICS_MAX),
+            self.slices,
+        )
     }
 }
 
@@ -223,8 +280,8 @@ impl LastValues {
         let history = self.all.snapshot.history.clone();
         let (mut table, slices) = self.begin_table(after).await?;
         for slice in slices {
-            let (all, gaps);
-            all = self.all.clone();
+            let all = self.all.clone();
+            let gaps;
             let step = move || {
                 let gaps = fold(&mut table, &all, &slice);
                 (table, gaps)
@@ -237,49 +294,24 @@ impl LastValues {
 
     /// Returns a table with what the readers share, and the slices that it lacks.
     async fn begin_table(&self, after: Bytes) -> Result<(Table, Vec<SliceSpan>), Stopping> {
-        let (snapshot, history) = (&self.all.snapshot, &self.all.snapshot.history);
-        let (all, log) = (self.all.clone(), snapshot.log()?);
-        let (filter, after) = (Some(self.filter.clone()), Some(after));
-        let mut cache = history.0.last_values.lock_arc().await;
+        let snapshot = &self.all.snapshot;
+        let history = &snapshot.history;
+        let log = snapshot.log()?;
+        let filter = self.filter.clone();
+        let cache = history.0.last_values.lock_arc().await;
         if snapshot.is_rewound {
             let later = log.slices(snapshot.frame + 1..=u64::MAX);
             if later.iter().any(|slice| slice.sealed_at.is_some()) {
-                let table = Table::new(filter, after, TOPICS_MAX);
+                let table = Table::new(Some(filter), Some(after), TOPICS_MAX);
                 return Ok((table, snapshot.slices(&*log, 0)));
             }
         }
-        let (mut slices, due);
-        (cache, slices, due) = history
-            .work(move || {
-                let (slices, stable) = (
-                    all.snapshot.slices(&*log, 0),
-                    all.snapshot.stable_frame(&*log),
-                );
-                let known = cache.validate(&all, &slices);
-                let is_due = |it: &&SliceSpan| {
-                    let is_final = it.sealed_at.is_some() && *it.frames.end() <= stable;
-                    is_final && known.table.is_some() && !known.slices.contains(&it.number)
-                };
-                let due = Vec::from_iter(slices.iter().filter(is_due).cloned());
-                (cache, slices, due)
-            })
-            .await;
-        for slice in due {
-            let all = self.all.clone();
-            let add = move || {
-                cache.0.iter_mut().for_each(|known| known.add(&all, &slice));
-                cache
-            };
-            cache = history.work(add).await;
+        let all = self.all.clone();
+        let mut update = history.work(move || Update::begin(cache, all, &*log)).await;
+        while !update.due.is_empty() {
+            update = history.work(move || update.add_next_slice()).await;
         }
-        let Some((shared, known)) =
-            (cache.0.as_ref()).and_then(|it| Some((it.table.as_ref()?, it)))
-        else {
-            return Ok((Table::new(filter, after, TOPICS_MAX), slices));
-        };
-        slices.retain(|slice| !known.slices.contains(&slice.number));
-        let table = Table::new(filter, after, PAGE_TOPICS_MAX).filled_from(shared);
-        Ok((table, slices))
+        Ok(update.finish(filter, after))
     }
 }
 
