@@ -116,6 +116,7 @@ impl Undo {
         if let Ok(routes) = Routes::compile("", &config.routes) {
             self.note_settings(&routes, site);
         }
+        // The site knows its cursors only as of its last status, so this renews them.
         site.status().await;
         let known = [site.cursors(), site.cursors_of(edge_site::CursorKind::Rule)].concat();
         let names = config.uplinks.iter().map(|it| it.name().to_owned());

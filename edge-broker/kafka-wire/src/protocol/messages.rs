@@ -90,13 +90,12 @@ macro_rules! message {
 }
 
 fn check_request<R: Request>(body: &Bytes, version: i16) -> Result<(), ProtocolError> {
-    let size_check = check_size(body, layout::UNCOUNTED_BYTES_MAX);
     let (first, last) = R::VERSIONS;
-    if size_check.is_ok() || !(first..=last).contains(&version) {
+    if body.len() <= layout::UNCOUNTED_BYTES_MAX || !(first..=last).contains(&version) {
         return Ok(()); // the reader refuses an unknown version at once
     }
     let Some(layout) = layout::of(R::KEY) else {
-        return size_check;
+        return check_size(body, layout::UNCOUNTED_BYTES_MAX);
     };
     check_size(body, REQUEST_BYTES_MAX)?;
     layout::walk(R::KEY, layout, version, &mut body.clone())
