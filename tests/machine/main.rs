@@ -1,6 +1,6 @@
 //! Tests that ask the machine for something: strace for system calls, root for a small disk.
 //!
-//! `tests/run fast` runs them; plain `cargo test` does not.
+//! `tests/run machine` runs them; plain `cargo test` does not.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 

@@ -1,7 +1,7 @@
 //! Memory: what clients make the gateway keep is counted at its real size, and a gateway with
 //! little memory slows clients down or refuses them with an alarm. It never aborts.
 //!
-//! Part of plain `cargo test` and of `tests/run fast`. A program of its own, because it replaces
+//! Part of plain `cargo test` and of `tests/run crates`. A program of its own, because it replaces
 //! the allocator. `EDGE_PLANT_CLIENTS=10000` runs the whole plant that the defaults are made for.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]

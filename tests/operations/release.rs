@@ -35,7 +35,7 @@ const FILES: [(&str, &str); 10] = [
     ("tests/fixtures/gateway-1.1.tar.xz", ""),
     ("tests/fixtures/gateway-1.2.tar.xz", ""),
     (
-        "tests/fast/old_data.rs",
+        "tests/end-to-end/old_data.rs",
         "unpack(\"gateway-1.1\") unpack(\"gateway-1.2\")",
     ),
     (
@@ -140,7 +140,7 @@ fn a_commit_that_is_not_fit_is_refused_before_anything_is_built() {
             "no data folder of version 1.1",
         ),
         (
-            edit("s/-1.2//", "tests/fast/old_data.rs"),
+            edit("s/-1.2//", "tests/end-to-end/old_data.rs"),
             "no data folder of version 1.2",
         ),
         (

@@ -1,6 +1,6 @@
 //! Sites of several gateways: real processes on this machine, each with a folder and an address.
 //!
-//! Part of plain `cargo test` and of `tests/run fast`.
+//! Part of plain `cargo test` and of `tests/run crates`.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 

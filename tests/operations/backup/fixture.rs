@@ -6,13 +6,13 @@
 // These modules also write the fixtures, which is not needed here.
 #![allow(dead_code)]
 
-#[path = "../../fast/old_data/accounts.rs"]
+#[path = "../../end-to-end/old_data/accounts.rs"]
 mod accounts;
-#[path = "../../fast/old_data/archive.rs"]
+#[path = "../../end-to-end/old_data/archive.rs"]
 mod archive;
-#[path = "../../fast/old_data/devices.rs"]
+#[path = "../../end-to-end/old_data/devices.rs"]
 mod devices;
-#[path = "../../fast/old_data/mqtt.rs"]
+#[path = "../../end-to-end/old_data/mqtt.rs"]
 mod mqtt;
 
 use std::fs;

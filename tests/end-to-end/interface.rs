@@ -5,7 +5,7 @@
 //! needs no edit. A release adds its own facts to the list:
 //!
 //! ```text
-//! EDGE_RECORD=0.10 cargo test --workspace --test fast interface::
+//! EDGE_RECORD=0.10 cargo test --workspace --test end-to-end interface::
 //! ```
 
 mod answers;

@@ -1,4 +1,4 @@
-//! The gateway as devices and operators see it, in seconds: nothing here needs an installed tool.
+//! The gateway as devices and operators see it. Nothing here needs an installed tool.
 //!
 //! Part of plain `cargo test` and of `tests/run basic`. `tests/run end-to-end` runs them against
 //! the build of `cargo install`, so none may need root or a debug assertion.
@@ -26,7 +26,6 @@ mod demo;
 mod denials;
 mod devices;
 mod doors;
-mod end_to_end;
 mod escaping;
 mod exactly_once;
 mod firmware_script;
@@ -42,6 +41,7 @@ mod idle;
 mod import;
 mod init;
 mod interface;
+mod journey;
 mod kafka_hostile;
 mod kafka_rules;
 mod large_messages;

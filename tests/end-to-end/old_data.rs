@@ -4,7 +4,7 @@
 //! them with the program of the checkout, or with the one that `EDGE_BROKER_PROGRAM` names:
 //!
 //! ```text
-//! EDGE_RECORD=0.10 cargo test --workspace --test fast old_data::this_version
+//! EDGE_RECORD=0.10 cargo test --workspace --test end-to-end old_data::this_version
 //! ```
 //!
 //! Each module below has a `write` that makes one kind of state, and a `check` that uses that state
