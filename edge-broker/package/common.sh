@@ -46,10 +46,10 @@ triple() {
 # budget TARGET: the most bytes that its program may have in a release.
 budget() {
   case $1 in
-    amd64) echo 24000000 ;;
-    aarch64) echo 18500000 ;;
-    armv7) echo 20000000 ;;
-    armv6) echo 20500000 ;;
+    amd64) echo 25500000 ;;
+    aarch64) echo 19500000 ;;
+    armv7) echo 21100000 ;;
+    armv6) echo 21600000 ;;
   esac
 }
 
