@@ -187,7 +187,7 @@ impl Fleet {
         self.sites[site].link_up();
         self.go_on();
         owner::is_warned(&self.sites[site].machine, "central.lost");
-        self.sites[site].machine.follow("central retry");
+        self.sites[site].machine.follow("uplink retry");
         self.start_connect();
     }
 
