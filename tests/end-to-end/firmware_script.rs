@@ -53,4 +53,5 @@ fn the_newest_gateway_is_taken_and_a_fresh_clone_builds_one() {
     assert_eq!(chosen(&["debug"]), "debug/edge-broker");
     assert_eq!(chosen(&["debug", "release"]), "debug/edge-broker");
     assert_eq!(chosen(&["release", "debug"]), "release/edge-broker");
+    assert_eq!(chosen(&["checked", "debug"]), "checked/edge-broker");
 }

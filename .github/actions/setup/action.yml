@@ -22,5 +22,5 @@ runs:
         path: |
           target/test-tools
           target/checks
-          target/debug/build
-          !target/debug/build/edge-broker
+          target/checked/build
+          !target/checked/build/edge-broker
