@@ -153,7 +153,7 @@ pub fn assert_each_once(kafka: &Kafka, logs: &[Vec<Stored>]) -> String {
 fn forget_producers(kafka: &Kafka) {
     let args = "--alter --entity-type brokers --entity-name 1 \
                 --add-config producer.id.expiration.ms=1";
-    kafka.tool("kafka.admin.ConfigCommand", args);
+    kafka.tool("org.apache.kafka.tools.ConfigCommand", args);
 }
 
 fn await_forgotten(kafka: &Kafka) {

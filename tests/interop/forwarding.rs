@@ -12,7 +12,7 @@ const CONFIG: &str = "[storage]\nwear_gb_per_day = 0\n[central]\ndrain_jitter_s 
 
 /// The Kafka versions that `tests/run` has fetched; the first takes all tests.
 pub fn versions() -> Vec<String> {
-    let versions = std::env::var("EDGE_KAFKA_VERSIONS").unwrap_or_else(|_| "4.3.1".to_owned());
+    let versions = std::env::var("EDGE_KAFKA_VERSIONS").unwrap_or_else(|_| "4.4.0".to_owned());
     versions.split_whitespace().map(str::to_owned).collect()
 }
 

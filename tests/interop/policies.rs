@@ -47,7 +47,8 @@ fn jars_with_policy(dir: &Path) -> PathBuf {
         std::os::unix::fs::symlink(jar.path(), jars.join(jar.file_name())).unwrap();
     }
     fs::write(jars.join("Hosted.java"), POLICY).unwrap();
-    let build = "javac -proc:none -cp './*' Hosted.java && jar cf hosted.jar Hosted.class";
+    let build = "javac --release 25 -proc:none -cp './*' Hosted.java &&
+                 jar cf hosted.jar Hosted.class";
     tools::stdout_of(Command::new("sh").args(["-c", build]).current_dir(&jars));
     jars
 }
@@ -136,7 +137,7 @@ fn long_a_quota_is_named_and_is_no_outage() {
     let kafka = Kafka::start(&scratch.path().join("kafka"), &versions()[0]);
     let quota = "--alter --entity-type clients --entity-name edge-broker \
                  --add-config producer_byte_rate=500";
-    kafka.tool("kafka.admin.ConfigCommand", quota);
+    kafka.tool("org.apache.kafka.tools.ConfigCommand", quota);
     let relay = kafka.relay(Link::Far(Duration::from_millis(600)));
     let config = "[central]\ndrain_jitter_s = 0\ncompression = \"none\"\nlinger_ms = 2000\n";
     let setup = Setup::on(&scratch.path().join("data")).central(&relay.address.to_string());

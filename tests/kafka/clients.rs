@@ -13,8 +13,9 @@ use test_support::tools::installed;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Java(pub &'static str);
 
-pub const JAVA_4: Java = Java("4.3.1");
-pub const JAVA_3: Java = Java("3.9.1");
+pub const JAVA_4: Java = Java("4.4.0");
+/// The last release of the generation before, which many sites still run.
+pub const JAVA_3: Java = Java("3.9.2");
 
 const JVM_FLAGS: &str = "-Xmx256m -XX:-UsePerfData -Dorg.slf4j.simpleLogger.defaultLogLevel=warn";
 
@@ -47,7 +48,8 @@ impl Java {
         match (script, self) {
             ("broker-api-versions", JAVA_3) => "kafka.admin.BrokerApiVersionsCommand",
             ("broker-api-versions", _) => "org.apache.kafka.tools.BrokerApiVersionsCommand",
-            ("configs", _) => "kafka.admin.ConfigCommand",
+            ("configs", JAVA_3) => "kafka.admin.ConfigCommand",
+            ("configs", _) => "org.apache.kafka.tools.ConfigCommand",
             ("console-consumer", _) => "org.apache.kafka.tools.consumer.ConsoleConsumer",
             ("console-producer", JAVA_3) => "kafka.tools.ConsoleProducer",
             ("console-producer", _) => "org.apache.kafka.tools.ConsoleProducer",

@@ -59,7 +59,7 @@ impl Machines {
         let listener = format!("GUARDED://{}:9092,", Lan::address(SWITCH));
         let plain = "listener.security.protocol.map=\
                      CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,RELAY:PLAINTEXT,GUARDED:PLAINTEXT\n";
-        let jars = tools::installed("kafka-4.3.1");
+        let jars = tools::installed("kafka-4.4.0");
         let mut kafka = Kafka::new(&self.path("kafka"), &jars, &listener, plain, &[]);
         kafka.resume();
         kafka

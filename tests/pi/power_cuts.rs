@@ -19,7 +19,7 @@ const FLUSH: &str = "sudo edge-broker uplink flush usb";
 fn central(folder: &Path) -> Kafka {
     let protocols = ["CONTROLLER", "PLAINTEXT", "RELAY", "LAN"].map(|it| format!("{it}:PLAINTEXT"));
     let more = format!("listener.security.protocol.map={}\n", protocols.join(","));
-    let jars = tools::installed("kafka-4.3.1");
+    let jars = tools::installed("kafka-4.4.0");
     let mut kafka = Kafka::new(folder, &jars, &format!("LAN://{HOST}:9092,"), &more, &[]);
     kafka.resume();
     kafka

@@ -257,7 +257,7 @@ impl Kafka {
     pub fn alter_topic(&self, name: &str, setting: &str) {
         let args =
             format!("--alter --entity-type topics --entity-name {name} --add-config {setting}");
-        self.tool("kafka.admin.ConfigCommand", &args);
+        self.tool("org.apache.kafka.tools.ConfigCommand", &args);
     }
 
     /// Every record of a topic, in offset order per partition, read by kcat.

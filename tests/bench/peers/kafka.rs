@@ -16,7 +16,7 @@ use test_support::{eventually, kafka};
 use crate::Options;
 use crate::syncs::Syncs;
 
-const VERSION: &str = "4.3.1";
+const VERSION: &str = "4.4.0";
 const START_MAX: Duration = Duration::from_secs(60);
 
 /// Records in one round of the warm-up. Kafka's rate still rises in its third round of this size.
@@ -53,10 +53,7 @@ pub fn start_with(options: &Options, syncs: &Syncs) -> io::Result<Kafka> {
     let (libs, folder) = (install(options)?, super::folder(options, "kafka")?);
     let broker = kafka::Kafka::new(folder.path(), &libs, "", SETTINGS, &[]);
     // The tests start Java with flags that cost speed.
-    let mut java = under(
-        &syncs.wrapper(),
-        super::debian("java", "default-jre-headless")?,
-    );
+    let mut java = under(&syncs.wrapper(), "java");
     java.args(["-Xms256m", "-Xmx1g", "-cp"]).arg(libs.join("*"));
     java.arg("kafka.Kafka").arg(broker.config());
     let (begun, address) = (Instant::now(), broker.door);
@@ -149,16 +146,15 @@ pub fn install(options: &Options) -> io::Result<PathBuf> {
     let folder = options.peers.join(format!("kafka-{VERSION}"));
     let libs = folder.join("libs");
     if !libs.join(format!("kafka-tools-{VERSION}.jar")).exists() {
-        super::debian("java", "default-jre-headless")?;
-        super::debian("mvn", "maven")?;
-        std::fs::create_dir_all(&folder)?;
-        std::fs::write(folder.join("pom.xml"), POM)?;
+        let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests");
+        stdout_of(Command::new(tests.join("require")).args(["java", "mvn"]));
         eprintln!("   fetching Kafka {VERSION} from Maven Central into {libs:?}");
-        let goal = "-q -B dependency:copy-dependencies -DincludeScope=runtime".split(' ');
-        let to = format!("-DoutputDirectory={}", libs.display());
-        stdout_of(Command::new("mvn").args(goal).arg(to).current_dir(&folder));
+        let mut mvn = Command::new("mvn");
+        mvn.args("-q -B validate dependency:copy-dependencies -DincludeScope=runtime".split(' '));
+        mvn.arg(format!("-Dkafka.version={VERSION}"));
+        let to = std::path::absolute(&libs)?;
+        mvn.arg(format!("-DoutputDirectory={}", to.display()));
+        stdout_of(mvn.arg("-f").arg(tests.join("interop/kafka.xml")));
     }
     Ok(libs)
 }
-
-const POM: &str = include_str!("../../interop/kafka.xml");

@@ -12,7 +12,7 @@ use super::Peer;
 use crate::Options;
 use crate::syncs::Syncs;
 
-const MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.3";
+const MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.4";
 /// Servers of a cluster, each with every message.
 const REPLICAS: u8 = 3;
 

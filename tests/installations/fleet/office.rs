@@ -48,7 +48,7 @@ const CERTIFICATE: &str = "edge-broker certificate --out tls
 /// Maven Central has Kafka's classes, but not the scripts that start them.
 const SCRIPTS: [(&str, &str); 5] = [
     ("kafka-server-start.sh", "kafka.Kafka"),
-    ("kafka-configs.sh", "kafka.admin.ConfigCommand"),
+    ("kafka-configs.sh", "org.apache.kafka.tools.ConfigCommand"),
     ("kafka-acls.sh", "org.apache.kafka.tools.AclCommand"),
     ("kafka-topics.sh", "org.apache.kafka.tools.TopicCommand"),
     (
@@ -57,7 +57,7 @@ const SCRIPTS: [(&str, &str); 5] = [
     ),
 ];
 
-const CONNECTOR: &str = "debezium-connector-jdbc-3.3.1.Final-plugin.tar.gz";
+const CONNECTOR: &str = "debezium-connector-jdbc-3.6.0.Final-plugin.tar.gz";
 
 /// Kafka and Kafka Connect each need some ten seconds of a core to start, and cores may be busy.
 const START_MAX: Duration = Duration::from_secs(300);
@@ -84,7 +84,7 @@ impl Office {
             let variable = (name.to_owned(), value.to_owned());
             machine.environment.push(variable);
         }
-        let jars = installed("kafka-4.3.1");
+        let jars = installed("kafka-4.4.0");
         for (name, class) in SCRIPTS {
             machine.add_program(name, &script(&jars, class));
         }

@@ -97,7 +97,7 @@ fn start_kafka(folder: &Path, host: &str) -> Kafka {
     fs::write(folder.join("server.pem"), key_store).unwrap();
     let user = format!("--add-scram=SCRAM-SHA-512=[name=plant-north,password={KAFKA_PASSWORD}]");
     let listener = format!("PLANT://{host}:9093,");
-    let jars = tools::installed("kafka-4.3.1");
+    let jars = tools::installed("kafka-4.4.0");
     let mut kafka = Kafka::new(&folder.join("kafka"), &jars, &listener, LISTENER, &[user]);
     kafka.resume();
     kafka

@@ -184,7 +184,7 @@ fn install_programs(guide: &Guide, server: &Machine) {
     fs::write(server.path("/home/examples/worker.py"), worker).unwrap();
 
     let plugins = tools::installed("java").display().to_string();
-    let jars = tools::installed("kafka-4.3.1").display().to_string();
+    let jars = tools::installed("kafka-4.4.0").display().to_string();
     let script = format!(
         "#!/bin/sh\nexec {:?} -Xmx256m -Dorg.slf4j.simpleLogger.defaultLogLevel=warn \
          -cp \"$(echo {plugins}/slf4j-simple-*.jar):{jars}/*\" \

@@ -16,9 +16,7 @@ const HOSTILE: &str = "<script>alert(1)</script><img src=x onerror=alert(2)>\u{1
 
 fn node(script: &str, input: &Value) -> Command {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/operations/dashboard");
-    // `tests/run` installs this one if the machine's own is too old for Playwright.
-    let newer = tools::folder().join("node/bin/node");
-    let mut node = Command::new(if newer.exists() { newer } else { "node".into() });
+    let mut node = Command::new("node");
     node.arg(folder.join(script)).arg(input.to_string());
     node.env("NODE_PATH", tools::installed("playwright/node_modules"));
     node
