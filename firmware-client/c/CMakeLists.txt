@@ -4,6 +4,7 @@
 #   fw_link(app)
 #
 # In the archive of a release, it takes a library from lib/. In the source tree, cargo builds one.
+# It asks only for CMake 3.21, because the SDKs of chip vendors bring their own, often an old one.
 cmake_minimum_required(VERSION 3.21)
 
 set(FW_FEATURES "flash,seal" CACHE STRING "Features of the client, if cargo builds it")

@@ -16,11 +16,11 @@
 #include "firmware_client.h"
 #include "inverted_flash.h"
 
-enum { FLASH_BYTES = 16384, PAGE_BYTES = 2048, WORD_BYTES = 8, L0_PAGE_BYTES = 128 };
+constexpr uint32_t FLASH_BYTES = 16384, PAGE_BYTES = 2048, WORD_BYTES = 8, L0_PAGE_BYTES = 128;
 
 static const uint8_t KEY[16] = {7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7};
 
-static uint64_t now_ms(void) {
+static uint64_t now_ms() {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
@@ -50,20 +50,18 @@ static int erase_l0(void *file, uint32_t offset, size_t size) {
 }
 
 /* An error of a UART is noise, and no reason to stop. */
-static ptrdiff_t read_uart(void *context, uint8_t *bytes, size_t size) {
-    (void)context;
+static ptrdiff_t read_uart(void *, uint8_t *bytes, size_t size) {
     ssize_t len = read(STDIN_FILENO, bytes, size);
     return len < 0 ? 0 : len;
 }
 
-static ptrdiff_t write_uart(void *context, const uint8_t *bytes, size_t size) {
-    (void)context;
+static ptrdiff_t write_uart(void *, const uint8_t *bytes, size_t size) {
     ssize_t len = write(STDIN_FILENO, bytes, size);
     return len < 0 ? 0 : len;
 }
 
 static const char *send_all(fw_client *client) {
-    fw_line line = {NULL, read_uart, write_uart, NULL};
+    fw_line line = {nullptr, read_uart, write_uart, nullptr};
     for (uint64_t end = now_ms() + 30000; now_ms() < end; usleep(1000)) {
         fw_drive(client, &line, now_ms());
         if (fw_denied(client) == FW_NOT_SEALED) return "the gateway does not seal";
@@ -73,18 +71,17 @@ static const char *send_all(fw_client *client) {
 }
 
 static fw_client client;
-static int has_command;
+static bool has_command;
 
-static void take_command(void *context, const uint8_t *topic, size_t topic_size,
+static void take_command(void *, const uint8_t *topic, size_t topic_size,
                          const uint8_t *payload, size_t payload_size) {
-    (void)context;
     printf("%.*s %.*s\n", (int)topic_size, topic, (int)payload_size, payload);
     fw_confirm_command(&client);
-    has_command = 1;
+    has_command = true;
 }
 
 static int reset_on_command(const uint8_t random[8]) {
-    fw_line line = {NULL, read_uart, write_uart, take_command};
+    fw_line line = {nullptr, read_uart, write_uart, take_command};
     fw_init(&client, "press-7", KEY, random);
     fw_set_address(&client, 7);
     fw_subscribe(&client, "dev/press-7/reset");
@@ -92,7 +89,7 @@ static int reset_on_command(const uint8_t random[8]) {
     for (uint64_t end = now_ms() + 30000; now_ms() < end; usleep(1000)) {
         fw_drive(&client, &line, now_ms());
         if (!has_command) continue;
-        line.command = NULL; /* The next command has to wait for the next start. */
+        line.command = nullptr; /* The next command has to wait for the next start. */
         if (fw_is_confirmed(&client)) return 0;
     }
     return 1;

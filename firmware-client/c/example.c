@@ -12,7 +12,7 @@
 
 #include "firmware_client.h"
 
-static uint64_t now_ms(void) {
+static uint64_t now_ms() {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
@@ -29,9 +29,8 @@ static ptrdiff_t write_line(void *context, const uint8_t *bytes, size_t size) {
     return len >= 0 ? len : errno == EAGAIN ? 0 : -1;
 }
 
-static void command(void *context, const uint8_t *topic, size_t topic_size,
+static void command(void *, const uint8_t *topic, size_t topic_size,
                     const uint8_t *payload, size_t payload_size) {
-    (void)context;
     printf("command %.*s: %.*s\n", (int)topic_size, topic, (int)payload_size, payload);
 }
 

@@ -2,6 +2,8 @@
  *
  * Names, filters and topics are not copied: they have to live as long as the client.
  * now_ms is any clock that counts milliseconds and does not jump.
+ *
+ * This header is C11, because the compilers of chip vendors are often too old for C23.
  */
 #ifndef FIRMWARE_CLIENT_H
 #define FIRMWARE_CLIENT_H

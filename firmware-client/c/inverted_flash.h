@@ -4,6 +4,8 @@
  *     static fw_flash chip = {NULL, read_chip, write_chip, erase_chip, 16384, 4, 128};
  *     fw_flash flash = inverted_flash(&chip);
  *     fw_init_flash(&client, name, key, random, &flash);
+ *
+ * It is C11, because the compilers of chip vendors are often too old for C23.
  */
 #ifndef INVERTED_FLASH_H
 #define INVERTED_FLASH_H

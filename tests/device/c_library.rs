@@ -72,7 +72,8 @@ impl Project {
         self.path("build/sensor")
     }
 
-    /// Builds a project whose own calls of `target_link_libraries` have this keyword.
+    /// Builds a project whose own calls of `target_link_libraries` have this keyword. It stands
+    /// for a vendor's SDK, and so has the oldest versions of CMake and C that the client supports.
     fn link_beside(&self, keyword: &str, settings: &str) -> Output {
         let lines = printed("cmake");
         let project = format!(
@@ -81,6 +82,7 @@ impl Project {
              set(CMAKE_C_COMPILER arm-none-eabi-gcc)
              set(CMAKE_C_FLAGS_INIT \"-mcpu=cortex-m0plus -mthumb -ffreestanding -nostdlib\")
              set(CMAKE_TRY_COMPILE_TARGET_TYPE STATIC_LIBRARY)
+             set(CMAKE_C_STANDARD 11)
              project(app C)
              add_executable(app app.c)
              target_link_libraries(app {keyword} gcc)

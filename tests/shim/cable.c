@@ -9,7 +9,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static int is_out(void) {
+static int is_out() {
   const char *path = getenv("EDGE_CABLE_OUT");
   return path && access(path, F_OK) == 0;
 }

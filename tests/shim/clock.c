@@ -113,7 +113,7 @@ long syscall(long number, ...) {
 }
 
 // rustix calls the vDSO without libc, so this process's private copy of it gets a jump to ours.
-static void redirect_vdso(void) {
+static void redirect_vdso() {
   void *vdso = dlopen("linux-vdso.so.1", RTLD_LAZY | RTLD_NOLOAD);
   void *entry = dlsym(vdso, "__vdso_clock_gettime");
   int (*ours)(clockid_t, struct timespec *) = clock_gettime;
@@ -128,13 +128,13 @@ static void redirect_vdso(void) {
   syscall(SYS_close, memory);
 }
 #else
-static void redirect_vdso(void) {
+static void redirect_vdso() {
   fputs("clock.c moves the time since boot only on x86-64\n", stderr);
   abort();
 }
 #endif
 
-__attribute__((constructor)) static void begin(void) {
+[[gnu::constructor]] static void begin() {
   const char *path = getenv("EDGE_CLOCK");
   int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
   if (fd < 0) return;

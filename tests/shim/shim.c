@@ -67,7 +67,7 @@ enum kind { UNKNOWN, WATCHED, PEER, OTHER };
 #define FDS_MAX 65536
 static _Atomic unsigned char kinds[FDS_MAX];
 
-#define REAL(name) ((__typeof__(&name))real(#name))
+#define REAL(name) ((typeof(&name))real(#name))
 
 static void *real(const char *name) {
   void *f = dlsym(RTLD_NEXT, name);
@@ -200,7 +200,7 @@ static void kill_before_fd(const char *op, int fd) {
   if (kill_at && fd_path(fd, path)) kill_before(op, path);
 }
 
-__attribute__((constructor)) static void start(void) {
+[[gnu::constructor]] static void start() {
   const char *s;
   if ((s = getenv("EDGE_SHIM_DIR"))) { strncpy(dir, s, PATH_MAX - 1); dir_len = strlen(dir); }
   if ((s = getenv("EDGE_SHIM_TRACE"))) {
@@ -425,13 +425,11 @@ ssize_t pwritev64(int fd, const struct iovec *v, int n, off_t offset) {
   return pwritev(fd, v, n, offset);
 }
 // The kernel's short cuts for copying would go unseen: refused, so that std falls back to write.
-ssize_t copy_file_range(int a, off_t *x, int b, off_t *y, size_t n, unsigned f) {
-  (void)a, (void)x, (void)b, (void)y, (void)n, (void)f;
+ssize_t copy_file_range(int, off_t *, int, off_t *, size_t, unsigned) {
   errno = ENOSYS;
   return -1;
 }
-ssize_t sendfile(int a, int b, off_t *x, size_t n) {
-  (void)a, (void)b, (void)x, (void)n;
+ssize_t sendfile(int, int, off_t *, size_t) {
   errno = ENOSYS;
   return -1;
 }
@@ -503,7 +501,7 @@ static int must_fail(int fd) {
   return 1;
 }
 
-static void wait_while_stalled(void) {
+static void wait_while_stalled() {
   struct timespec t = {0, 10000000};
   while (control) {
     struct timespec now;

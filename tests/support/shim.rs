@@ -21,6 +21,8 @@ pub fn compiled(name: &str) -> PathBuf {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../shim");
     let out = super::scratch_root().join(format!("{name}-{}.so", std::process::id()));
     let mut cc = Command::new("cc");
+    // This is C23 by the name that GCC 12 knows, too, so that the compiler of Debian 12 is enough.
+    cc.arg("-std=gnu2x");
     cc.args(["-O2", "-Wall", "-Wextra", "-shared", "-fPIC", "-o"]);
     cc.arg(&out).arg(sources.join(format!("{name}.c")));
     super::tools::stdout_of(cc.args(["-ldl", "-lpthread"]));

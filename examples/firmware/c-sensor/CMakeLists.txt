@@ -1,5 +1,5 @@
 # A sensor in C that sleeps, for QEMU's board mps2-an385. `tests/run device` builds and runs it.
-cmake_minimum_required(VERSION 3.21)
+cmake_minimum_required(VERSION 4.4)
 set(CMAKE_SYSTEM_NAME Generic)
 set(CMAKE_C_COMPILER arm-none-eabi-gcc)
 set(CMAKE_C_FLAGS_INIT "-mcpu=cortex-m3 -mthumb")
@@ -7,6 +7,8 @@ set(CMAKE_TRY_COMPILE_TARGET_TYPE STATIC_LIBRARY)
 project(sensor C)
 
 add_executable(sensor main.c board.c)
+# The sources use only the part of C23 that GCC 12 has, which is Debian 12's arm-none-eabi-gcc.
+set_target_properties(sensor PROPERTIES C_STANDARD 23 C_STANDARD_REQUIRED ON)
 target_compile_options(sensor PRIVATE -Os -ffreestanding -Wall -Wextra -Werror)
 target_link_options(sensor PRIVATE
   -nostdlib -Wl,--gc-sections,-z,noexecstack "-T${CMAKE_CURRENT_SOURCE_DIR}/memory.ld")

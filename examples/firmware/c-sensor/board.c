@@ -19,8 +19,7 @@ enum { CORE_HZ = 25000000, TX_FULL = 1, RX_FULL = 2, SECTOR_BYTES = 4096 };
 static volatile uint32_t awake_ms;
 
 /* QEMU holds bytes back until they are read. A real UART needs a ring that its interrupt fills. */
-static ptrdiff_t read_line(void *context, uint8_t *bytes, size_t size) {
-    (void)context;
+static ptrdiff_t read_line(void *, uint8_t *bytes, size_t size) {
     size_t len = 0;
     while (len < size && (LINE->state & RX_FULL)) bytes[len++] = (uint8_t)LINE->data;
     return (ptrdiff_t)len;
@@ -31,26 +30,22 @@ static void put(volatile uart *port, uint8_t byte) {
     while (port->state & TX_FULL) {}
 }
 
-static ptrdiff_t write_line(void *context, const uint8_t *bytes, size_t size) {
-    (void)context;
+static ptrdiff_t write_line(void *, const uint8_t *bytes, size_t size) {
     for (size_t i = 0; i < size; i++) put(LINE, bytes[i]);
     return (ptrdiff_t)size;
 }
 
-static int read_flash(void *context, uint32_t offset, uint8_t *bytes, size_t size) {
-    (void)context;
+static int read_flash(void *, uint32_t offset, uint8_t *bytes, size_t size) {
     for (size_t i = 0; i < size; i++) bytes[i] = PARTITION[offset + i];
     return 0;
 }
 
-static int write_flash(void *context, uint32_t offset, const uint8_t *bytes, size_t size) {
-    (void)context;
+static int write_flash(void *, uint32_t offset, const uint8_t *bytes, size_t size) {
     for (size_t i = 0; i < size; i++) PARTITION[offset + i] &= bytes[i];
     return 0;
 }
 
-static int erase_flash(void *context, uint32_t offset, size_t size) {
-    (void)context;
+static int erase_flash(void *, uint32_t offset, size_t size) {
     for (size_t i = 0; i < size; i++) PARTITION[offset + i] = 0xff;
     return 0;
 }
@@ -58,17 +53,17 @@ static int erase_flash(void *context, uint32_t offset, size_t size) {
 const fw_line board_line = {NULL, read_line, write_line, NULL};
 const fw_flash board_flash = {NULL, read_flash, write_flash, erase_flash, 4 * SECTOR_BYTES, 4, SECTOR_BYTES};
 
-uint64_t board_now_ms(void) { return BACKUP->clock_ms + awake_ms; }
+uint64_t board_now_ms() { return BACKUP->clock_ms + awake_ms; }
 
-int board_has_flag(void) { return BACKUP->flag != 0; }
-void board_set_flag(void) { BACKUP->flag = 1; }
+int board_has_flag() { return BACKUP->flag != 0; }
+void board_set_flag() { BACKUP->flag = 1; }
 
 /* These bytes only differ at each start. A product asks its random generator. */
 void board_random(uint8_t bytes[8]) {
     for (int i = 0; i < 8; i++) bytes[i] = (uint8_t)(BACKUP->starts >> 8 * (i % 4));
 }
 
-uint32_t board_measure(void) { return BACKUP->starts; }
+uint32_t board_measure() { return BACKUP->starts; }
 
 void board_log(const char *label, const void *bytes, size_t size) {
     while (*label) put(CONSOLE, (uint8_t)*label++);
@@ -76,7 +71,7 @@ void board_log(const char *label, const void *bytes, size_t size) {
     put(CONSOLE, '\n');
 }
 
-void board_rest(void) { __asm__ volatile("wfi"); }
+void board_rest() { __asm__ volatile("wfi"); }
 
 void board_sleep(uint32_t ms) {
     BACKUP->clock_ms += ms;
@@ -84,16 +79,16 @@ void board_sleep(uint32_t ms) {
     board_reset();
 }
 
-void board_reset(void) {
+void board_reset() {
     BACKUP->clock_ms += awake_ms;
     RESET_CONTROL = 0x05fa0004;
     for (;;) board_rest();
 }
 
-int main(void);
+int main();
 extern uint8_t data_start[], data_source[], data_size[], bss_start[], bss_size[];
 
-void start(void) {
+void start() {
     for (size_t i = 0; i < (size_t)data_size; i++) data_start[i] = data_source[i];
     for (size_t i = 0; i < (size_t)bss_size; i++) bss_start[i] = 0;
 #ifdef __ARM_FP
@@ -118,9 +113,9 @@ void start(void) {
     main();
 }
 
-static void on_tick(void) { awake_ms++; }
-static void on_byte(void) { LINE->interrupt = RX_FULL; }
+static void on_tick() { awake_ms++; }
+static void on_byte() { LINE->interrupt = RX_FULL; }
 
 /* memory.ld puts the stack pointer in front. */
-__attribute__((section(".vectors"), used))
-static void (*const vectors[])(void) = {start, [14] = on_tick, [15] = on_byte};
+[[gnu::section(".vectors"), gnu::used]]
+static void (*const vectors[])() = {start, [14] = on_tick, [15] = on_byte};

@@ -43,7 +43,7 @@ static void obey(const fw_message *command, uint64_t end_ms) {
     fw_command_done(&client);
 }
 
-int main(void) {
+int main() {
     uint8_t random[8];
     board_random(random);
     if (fw_init_flash(&client, "meter-1", KEY, random, &board_flash) != 0) board_sleep(SLEEP_MS);
