@@ -30,6 +30,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { fetch-depth: 0, persist-credentials: false }
       - run: git config --system safe.directory '*'
+      - uses: ./.github/actions/toolchains
       - run: edge-broker/package/release --unsigned --step ${{ matrix.step }}
       - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         with: { name: "step-${{ matrix.step }}", path: target/cross/steps, if-no-files-found: error }
@@ -42,6 +43,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { fetch-depth: 0, persist-credentials: false }
       - run: git config --system safe.directory '*'
+      - uses: ./.github/actions/toolchains
       # These are for the C library.
       - run: >-
           rustup target add thumbv6m-none-eabi thumbv7m-none-eabi thumbv7em-none-eabihf
