@@ -16,7 +16,10 @@
 #include "firmware_client.h"
 #include "inverted_flash.h"
 
-constexpr uint32_t FLASH_BYTES = 16384, PAGE_BYTES = 2048, WORD_BYTES = 8, L0_PAGE_BYTES = 128;
+constexpr uint32_t FLASH_BYTES = 16384;
+constexpr uint32_t PAGE_BYTES = 2048;
+constexpr uint32_t WORD_BYTES = 8;
+constexpr uint32_t L0_PAGE_BYTES = 128;
 
 static const uint8_t KEY[16] = {7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7};
 
