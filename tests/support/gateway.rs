@@ -130,7 +130,7 @@ impl Setup {
             .env("EDGE_BROKER_KAFKA__LISTENER__ALLOW_ANONYMOUS", "loopback")
     }
 
-    /// Lets it act as the last release, whose newest format level is one lower.
+    /// Lets it act as an earlier version, whose newest format level is one lower.
     pub fn one_level_less(self) -> Setup {
         self.env("EDGE_BROKER_ONE_LEVEL_LESS", "1")
     }
