@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use test_support::bridged::{Subscriber, publisher};
 use test_support::clock::DAY;
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{
@@ -141,6 +142,22 @@ fn one_alarm_names_each_section_that_differs_and_nothing_else() {
     let harmless = "[storage]\nbytes_max = '1GiB'\n[mqtt]\nwithhold_copies = true";
     plant.reload(2, &pair[1], &format!("{central}{harmless}"));
     pair.iter().for_each(|it| ends(it, "site.config"));
+}
+
+#[test]
+fn forwarded_messages_reach_every_subscriber_whichever_file_states_withhold_copies() {
+    let plant = Plant::new();
+    let pair = plant.pair(["", "[mqtt]\nwithhold_copies = true"]);
+    let mut subscribers = pair
+        .each_ref()
+        .map(|it| Subscriber::new(it.mqtt(), &["hall/#"]));
+    let address = pair[0].kafka_address();
+    let forward = format!("[central]\nbootstrap = ['{address}']\ntopic = 'north.{{topic}}'\n");
+    let north = Setup::fresh().config(&forward).start();
+    publisher(north.mqtt()).publish_acked("hall/celsius", b"21");
+    assert_eq!(subscribers[0].receive(), "hall/celsius 21");
+    publisher(pair[0].mqtt()).publish_acked("hall/end", b"1");
+    assert_eq!(subscribers[1].until("hall/end 1"), ["hall/celsius 21"]);
 }
 
 #[test]

@@ -30,18 +30,13 @@ pub struct Copies {
 }
 
 impl Copies {
-    /// The verdict on a client's batch with records that look like copies.
+    /// The verdict on a client's batch with records that look like copies. It is stored even if
+    /// this gateway would do the same without it, so that every gateway of the site does.
     pub async fn verdict(&self, site: &Site, config: &KafkaConfig, client_id: &str) -> CopyVerdict {
         let verdict = if config.withholds_copies && client_id != FORWARDER_CLIENT_ID {
             CopyVerdict::Withheld
-        } else if config
-            .routes
-            .withholds_kind(CopyKind::Plain, CopyVerdict::Open)
-        {
-            CopyVerdict::Published
         } else {
-            // They are published anyway, so a gateway that is central leaves its batches alone.
-            return CopyVerdict::Open;
+            CopyVerdict::Published
         };
         if !self.is_site_ready.load(Ordering::Relaxed) {
             let has_peers = site.members().list.len() > 1;

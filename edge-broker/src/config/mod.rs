@@ -78,7 +78,7 @@ pub struct Config {
     /// `[[route]]`
     pub routes: Vec<RouteConfig>,
     /// Whether the file itself turns `mqtt.withhold_copies` on. Only then does the key apply to the
-    /// records that were stored before format level 11, which say nothing about it themselves.
+    /// records that were stored without a verdict: all before format level 11, and some by 0.9.
     pub withholds_unjudged_copies: bool,
     /// `[device]`
     pub device: DeviceSettings,
