@@ -41,6 +41,15 @@ const TICKER: u64 = WAKEUP - 1;
 /// The interval of the ticks.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 
+/// A thread that has not polled its sockets for this long has stalled, as by a signal or by
+/// swapping.
+const STALL: Duration = Duration::from_secs(1);
+/// The longest sleep while stalls are watched. A stall can seem so much longer than it was.
+const WATCHED_SLEEP: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 250_000_000,
+};
+
 /// After any of these events, a short read does not prove that the socket is empty.
 const EXCEPTIONAL: EventFlags = EventFlags::RDHUP
     .union(EventFlags::HUP)
@@ -58,6 +67,28 @@ static REACTOR: LazyLock<Option<Arc<Reactor>>> = LazyLock::new(|| {
 thread_local! {
     static IS_DOORS_THREAD: Cell<bool> = const { Cell::new(false) };
     static TURN: RefCell<Turn> = RefCell::default();
+    static LAST_STALL: Cell<Option<Stall>> = const { Cell::new(None) };
+}
+
+/// A time in which the `doors` thread has read nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct Stall {
+    /// When it last polled its sockets.
+    pub began: Instant,
+    /// When it went on.
+    pub ended: Instant,
+}
+
+/// Makes the `doors` thread notice its stalls from now on. It then wakes four times a second.
+pub fn watch_stalls() {
+    if let Some(reactor) = &*REACTOR {
+        reactor.watches_stalls.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The last stall that was noticed, for a task on the `doors` thread.
+pub fn last_stall() -> Option<Stall> {
+    LAST_STALL.get()
 }
 
 /// Runs a task on the thread of the doors. A `door::Stream` that is read there takes
@@ -104,6 +135,8 @@ pub struct Readiness {
     pub is_readable: bool,
     /// Whether the socket has reported its end, an error or urgent data.
     pub is_exceptional: bool,
+    /// Set if input has waited through the last stall, to whether the socket had ended by then.
+    pub was_closed_in_stall: Option<bool>,
     /// The task that waits until it can read.
     pub reader: Option<Waker>,
     /// The task that waits until it can write.
@@ -120,6 +153,7 @@ pub struct Reactor {
     ticks: Broadcast,
     /// Whether the thread is blocked in `epoll_wait`, or is about to be.
     is_asleep: AtomicBool,
+    watches_stalls: AtomicBool,
     /// Indexed by file descriptor. A late event for a closed socket with the same descriptor only
     /// costs an extra read.
     sockets: Mutex<Vec<Readiness>>,
@@ -139,6 +173,7 @@ impl Reactor {
             ticker: start_ticker()?,
             ticks: Broadcast::default(),
             is_asleep: AtomicBool::new(false),
+            watches_stalls: AtomicBool::new(false),
             sockets: Mutex::default(),
         });
         let (token, flags) = (EventData::new_u64(WAKEUP), EventFlags::IN | EventFlags::ET);
@@ -160,8 +195,8 @@ impl Reactor {
         let waker = Waker::from(self.clone());
         let mut cx = Context::from_waker(&waker);
         let mut events = Vec::with_capacity(EVENTS_MAX);
+        let mut started = Instant::now();
         loop {
-            let started = Instant::now();
             let mut is_busy = true;
             while is_busy && started.elapsed() < POLL_INTERVAL {
                 is_busy = self.tasks.try_tick();
@@ -174,12 +209,39 @@ impl Reactor {
             self.is_asleep.store(!is_busy, Ordering::SeqCst);
             let mut next = pin!(self.tasks.tick());
             let may_sleep = !is_busy && next.as_mut().poll(&mut cx).is_pending();
-            let no_time = Timespec::default();
-            let timeout = (!may_sleep).then_some(&no_time);
+            let watches_stalls = self.watches_stalls.load(Ordering::Relaxed);
+            let timeout = if may_sleep {
+                watches_stalls.then_some(WATCHED_SLEEP)
+            } else {
+                Some(Timespec::default())
+            };
             // The wait fails only if a signal interrupts it.
-            let _ = epoll::wait(&self.epoll, spare_capacity(&mut events), timeout);
+            let _ = epoll::wait(&self.epoll, spare_capacity(&mut events), timeout.as_ref());
             self.is_asleep.store(false, Ordering::SeqCst);
             events.drain(..).for_each(|event| self.handle(event));
+            let began = std::mem::replace(&mut started, Instant::now());
+            if watches_stalls && started > began + STALL {
+                let ended = started;
+                self.handle_stall(Stall { began, ended }, &mut events);
+            }
+        }
+    }
+
+    /// Marks the sockets whose input has waited, before any task reads it.
+    fn handle_stall(&self, stall: Stall, events: &mut Vec<Event>) {
+        LAST_STALL.set(Some(stall));
+        let mut has_more = true;
+        while has_more {
+            let _ = epoll::wait(
+                &self.epoll,
+                spare_capacity(events),
+                Some(&Timespec::default()),
+            );
+            has_more = events.len() >= EVENTS_MAX;
+            events.drain(..).for_each(|event| self.handle(event));
+        }
+        for socket in lock(&self.sockets).iter_mut() {
+            socket.was_closed_in_stall = socket.is_readable.then_some(socket.is_exceptional);
         }
     }
 

@@ -29,6 +29,7 @@ mod refused;
 pub mod rights;
 pub mod scram;
 mod socket;
+pub mod stall;
 mod stream;
 mod tls;
 mod trie;

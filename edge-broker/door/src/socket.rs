@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use base::reactor::{Reactor, Readiness};
 use smol::io::{AsyncRead, AsyncWrite};
 
+use crate::stall;
+
 /// How long a drained socket is assumed to stay empty, unless an event arrives.
 ///
 /// After the process has stalled, a timer may fire before the pending events are seen. The last
@@ -40,6 +42,9 @@ pub(crate) struct Socket {
 impl Socket {
     pub(crate) fn new(socket: TcpStream, reactor: &'static Reactor) -> io::Result<Socket> {
         reactor.register(socket.as_fd())?;
+        if stall::was_closed_in_stall(socket.as_fd()) {
+            stall::report_unread(true);
+        }
         Ok(Socket {
             socket,
             reactor,
@@ -76,6 +81,9 @@ impl AsyncRead for Socket {
         // Register the waker before reading, so that no event is missed in between.
         let (is_readable, _replaced) = self.readiness(|it| {
             let is_readable = std::mem::take(&mut it.is_readable) || it.is_exceptional;
+            if let Some(was_closed) = it.was_closed_in_stall.take() {
+                stall::report_unread(was_closed);
+            }
             (is_readable, register(&mut it.reader, cx))
         });
         let now = Instant::now();

@@ -7,17 +7,24 @@
 //! ```
 //! A transaction that is open at the snapshot is left out before it, and comes with its commit.
 
+mod sent;
+
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
 use door::rights::{HISTORY, LAST};
-use edge_site::{Awaiting, CommittedFrame, FrameReadError, FrameReader, LogPosition, RationedBy};
+use edge_site::{
+    Awaiting, CommittedFrame, FrameReadError, FrameReader, LogPosition, RationedBy, Recency,
+};
 
+use self::sent::Sent;
 use crate::answer::parse_time;
 use crate::selection::{Tally, batch_bytes, everywhere};
-use crate::{Direction, Filter, Found, History, LastValues, Reader, Selection, Stopping, go_on_if};
+use crate::{
+    Direction, Filter, Found, History, LastValue, LastValues, Reader, Selection, Stopping, go_on_if,
+};
 
 /// How much of the new frames is read at once.
 const READ_BYTES: usize = 64 << 10;
@@ -90,6 +97,8 @@ pub struct Feed {
     snapshot_frame: u64,
     /// The last values that were newer than the snapshot. Nothing up to them comes again.
     ahead: HashMap<Bytes, LogPosition>,
+    /// Only a feed of last values in a site has this, because late messages are common there.
+    sent: Option<Sent>,
     frames: FrameReader,
     live: Option<Box<Live>>,
     _awaiting: Awaiting,
@@ -108,7 +117,7 @@ struct New<T> {
     message: T,
     position: LogPosition,
     topic: Option<Bytes>,
-    is_late: bool,
+    recency: Recency,
     clears: bool,
 }
 
@@ -126,6 +135,7 @@ impl Feed {
             None => Stored::Last(Box::new(snapshot.last_values(filter.clone(), Bytes::new()))),
         };
         let frames = history.site().frames(Some(snapshot.frame + 1));
+        let is_in_site = history.site().members().list.len() > 1;
         let awaited = filter.clone();
         let awaiting = (history.site())
             .await_early_commits(RationedBy::Site, move |it| awaited.matches(it.mqtt_topic));
@@ -136,16 +146,18 @@ impl Feed {
             stored: Some(stored),
             snapshot_frame: snapshot.frame,
             ahead: HashMap::new(),
+            sent: (replay.since_ms.is_none() && is_in_site).then(Sent::default),
             frames: frames.reading(READ_BYTES).read_committed(),
             live: None,
             _awaiting: awaiting,
         })
     }
 
-    /// The memory of the frames that it has read and not visited.
+    /// The memory of the frames that it has read and not visited, and of what it has sent.
     pub fn held_bytes(&self) -> usize {
         let unread = self.live.iter().flat_map(|live| &live.unread);
-        self.frames.held_bytes() + unread.map(batch_bytes).sum::<usize>()
+        let sent = self.sent.as_ref().map_or(0, Sent::held_bytes);
+        self.frames.held_bytes() + sent + unread.map(batch_bytes).sum::<usize>()
     }
 
     /// Reads the next messages, and waits for a commit if there are none.
@@ -188,6 +200,9 @@ impl Feed {
         let (topics, places): (Vec<_>, Vec<_>) = values.next_places().await?.into_iter().unzip();
         let read = values.read(places.clone(), convert).await?;
         for ((topic, place), message) in topics.into_iter().zip(places).zip(&read) {
+            if let Some(sent) = &mut self.sent {
+                sent.handle_sent(&topic, place.recency());
+            }
             if message.is_some() && place.position().frame > self.snapshot_frame {
                 self.ahead.insert(topic, place.position());
             }
@@ -201,7 +216,8 @@ impl Feed {
         convert: Convert<T>,
     ) -> Result<Vec<T>, Stopping> {
         let mut live = self.await_frames().await?;
-        let (since_ms, needs_topics) = (self.since_ms, !self.ahead.is_empty());
+        let since_ms = self.since_ms;
+        let needs_topics = !self.ahead.is_empty() || self.sent.is_some();
         let is_small = live.unread.iter().map(batch_bytes).sum::<usize>() <= INLINE_BYTES_MAX;
         let step = move || {
             let new = live.visit(convert, since_ms, needs_topics);
@@ -222,30 +238,54 @@ impl Feed {
         if let Some(last) = new.last() {
             self.ahead.retain(|_, sent| *sent > last.position);
         }
-        if since_ms.is_none() && new.iter().any(|one| one.is_late) {
+        if since_ms.is_none() {
             self.drop_outdated(&mut new).await?;
         }
         Ok(new.into_iter().map(|one| one.message).collect())
     }
 
-    /// Removes the late messages that are not the last value of their topic.
-    async fn drop_outdated<T>(&self, new: &mut Vec<New<T>>) -> Result<(), Stopping> {
-        let late = new.iter().filter(|one| one.is_late);
-        let topics: HashSet<Bytes> = late.filter_map(|one| one.topic.clone()).collect();
+    /// Removes each late message that is older than an earlier one of its topic.
+    async fn drop_outdated<T>(&mut self, new: &mut Vec<New<T>>) -> Result<(), Stopping> {
+        let last_sent = |sent: &Option<Sent>, topic: &[u8]| sent.as_ref()?.last(topic);
+        let late = new.iter().filter(|one| one.recency.is_late);
+        let late = late.filter_map(|one| one.topic.clone());
+        let unknown = late.filter(|topic| last_sent(&self.sent, topic).is_none());
+        let present = self.present_values(unknown.collect()).await?;
+        new.retain(|one| {
+            let Some(topic) = &one.topic else {
+                return true;
+            };
+            let is_outdated = match (last_sent(&self.sent, topic), present.get(topic)) {
+                (Some(earlier), _) => one.recency.is_older_than(earlier),
+                (None, _) if !one.recency.is_late => false,
+                (None, Some(value)) => value.position() < one.position,
+                // A topic without a value was cleared, perhaps by this very message.
+                (None, None) => !one.clears,
+            };
+            if let Some(sent) = self.sent.as_mut().filter(|_| !is_outdated) {
+                sent.handle_sent(topic, one.recency);
+            }
+            !is_outdated
+        });
+        Ok(())
+    }
+
+    /// The last values that some topics have now.
+    async fn present_values(
+        &self,
+        topics: HashSet<Bytes>,
+    ) -> Result<HashMap<Bytes, LastValue>, Stopping> {
+        let mut present = HashMap::new();
+        if topics.is_empty() {
+            return Ok(present);
+        }
         let filter = Filter::new(move |topic| topics.contains(topic));
         let snapshot = self.history.snapshot().await?;
         let mut values = snapshot.last_values(filter, Bytes::new());
-        let mut newest = HashMap::new();
         while !values.is_done() {
-            newest.extend(values.next_places().await?);
+            present.extend(values.next_places().await?);
         }
-        // A topic without a value was cleared, perhaps by this very message.
-        let is_newest = |one: &New<T>| {
-            let value = one.topic.as_ref().and_then(|topic| newest.get(topic));
-            value.map_or(one.clears, |value| value.position() == one.position)
-        };
-        new.retain(|one| !one.is_late || is_newest(one));
-        Ok(())
+        Ok(present)
     }
 
     /// Returns the state for new frames, once it has some.
@@ -296,6 +336,7 @@ impl Live {
         needs_topics: bool,
     ) -> Vec<New<T>> {
         let (mut new, mut bytes) = (Vec::new(), 0);
+        let site = self.selection.snapshot.site();
         let mut take = |found: &Found<'_>| {
             let is_late = found.is_late();
             if is_late && since_ms.is_some_and(|since_ms| found.time_ms < since_ms) {
@@ -306,7 +347,7 @@ impl Live {
                 position: found.position,
                 topic:
                     (is_late || needs_topics).then(|| Bytes::copy_from_slice(found.mqtt_topic())),
-                is_late,
+                recency: found.recency(site),
                 clears: found.payload().is_empty() && found.view.is_retained(),
             }));
             bytes += size_of::<New<T>>() + found.mqtt_topic().len() + found.payload().len();

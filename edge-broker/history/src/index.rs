@@ -14,11 +14,10 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range, RangeInclusive};
 
 use edge_log::Run;
-use edge_site::{CommittedFrame, LogPosition, RETAINED, Site, TopicPartition};
+use edge_site::{CommittedFrame, LogPosition, RETAINED, Recency, Site, TopicPartition};
 use routes::Kind;
 use serde::{Deserialize, Serialize};
 
-use crate::recency::{Recency, replaces};
 use crate::selection::{Tally, everywhere};
 use crate::{Direction, Found, Selection};
 
@@ -120,6 +119,33 @@ impl Candidate {
         };
         (position, self.recency)
     }
+}
+
+/// Whether a message takes the place of the `present` one. They can come in either order.
+pub(crate) fn replaces(message: (LogPosition, Recency), present: (LogPosition, Recency)) -> bool {
+    if message.0 >= present.0 {
+        !message.1.is_older_than(present.1)
+    } else {
+        present.1.is_older_than(message.1)
+    }
+}
+
+/// Whether a record of `_retained` is newer than a message. It is not if it is that message's own,
+/// or a tombstone, which may only mean that the retained message has expired.
+pub(crate) fn outdates(retained: &Candidate, message: &Candidate) -> bool {
+    if retained.clears || retained.frame == message.frame {
+        return false;
+    }
+    if retained.frame < message.frame {
+        return message.recency.is_older_than(retained.recency);
+    }
+    // Without a stamp, only its time tells whether it was written long after its message.
+    let is_late = retained.recency.is_late || retained.recency.gateway == 0;
+    let recency = Recency {
+        is_late,
+        ..retained.recency
+    };
+    !recency.is_older_than(message.recency)
 }
 
 /// Takes an MQTT topic, and the last message that one partition has of it in some run.

@@ -19,7 +19,6 @@ mod indexes;
 mod last;
 mod pointer;
 mod reader;
-mod recency;
 mod selection;
 mod snapshot;
 mod updates;

@@ -4,13 +4,12 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use edge_site::{
-    CommittedFrame, Correction, LogPosition, RETAINED, RecordBatch, RecordView, Site, Topic,
-    TopicPartition, Unpacked, corrected_ms,
+    CommittedFrame, Correction, LogPosition, RETAINED, Recency, RecordBatch, RecordView, Site,
+    Stamp, Topic, TopicPartition, Unpacked, corrected_ms,
 };
 use routes::{AHEAD_MS_MAX, View};
 use rustc_hash::FxHashMap;
 
-use crate::recency::Recency;
 use crate::{Cause, Gap, Snapshot};
 
 /// Says whether an MQTT topic is wanted.
@@ -78,24 +77,38 @@ impl Found<'_> {
         self.view.topic().unwrap_or_default()
     }
 
-    /// Whether the message came from a spool, a join or an import.
+    /// Whether the message has waited for its frame, or comes from a join or an import.
     pub(crate) fn is_late(&self) -> bool {
         self.frame.late.is_some() || self.view.is_backdated()
     }
 
-    /// A copy in `_retained` is dated by its timestamp, because it can be written again later.
+    /// The time of an imported or joined message is capped at its arrival.
     pub(crate) fn recency(&self, site: &Site) -> Recency {
-        let (frame, is_late) = (self.frame, self.is_late());
-        let arrived_ms = site.set_back().ordering_ms(frame.index, frame.site_time_ms);
-        let mut site_ms = frame.late.map_or(arrived_ms, |late| late.accepted_ms);
-        if self.view.is_backdated() || self.topic.is_internal() && !is_late {
-            let age_ms = (frame.site_time_ms).saturating_sub(self.view.record.timestamp_ms);
-            site_ms = site_ms.min(arrived_ms.saturating_sub(age_ms));
+        let (frame, set_back) = (self.frame, site.set_back());
+        let mut recency = Recency::of_frame(frame, &set_back);
+        let age_ms = (frame.site_time_ms).saturating_sub(self.view.record.timestamp_ms);
+        let logged_ms = set_back.ordering_ms(frame.index, frame.site_time_ms);
+        let timestamp_ms = recency.site_ms.min(logged_ms.saturating_sub(age_ms));
+        if self.view.is_backdated() {
+            return Recency::of_copy(timestamp_ms);
         }
-        Recency {
-            site_ms: site_ms.min(arrived_ms),
-            is_late,
+        if !self.topic.is_internal() {
+            return recency;
         }
+        // A record of `_retained` can be written long after its message. Only a site stamps it.
+        match Stamp::of(&self.view.record) {
+            (_, false) => {}
+            (stamp, true) if stamp.is_copy() => recency = Recency::of_copy(stamp.site_ms),
+            (Stamp { gateway: 0, .. }, true) => {
+                recency.site_ms = timestamp_ms;
+                recency.gateway = 0;
+            }
+            (stamp, true) => {
+                recency.site_ms = stamp.site_ms;
+                recency.is_late = true;
+            }
+        }
+        recency
     }
 }
 

@@ -14,8 +14,7 @@ use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, Site};
 
 pub(crate) use self::followers::Followers;
 use self::followers::Search;
-use crate::index::Candidate;
-use crate::recency::replaces;
+use crate::index::{Candidate, outdates, replaces};
 use crate::selection::{Tally, batch_bytes, everywhere};
 use crate::{Direction, Filter, Found, History, Selection, Snapshot, go_on_if};
 
@@ -64,11 +63,9 @@ impl Update {
     /// Whether it takes the place of an earlier update of its topic.
     pub fn replaces(&self, present: &Update) -> bool {
         let rank = |it: &Update| it.candidate.rank(it.position.partition);
-        let site_ms = |it: &Update| it.candidate.recency.site_ms;
         match (self.is_retained_copy, present.is_retained_copy) {
-            // A copy can be written again much later, and its tombstone may only mean its expiry.
-            (true, false) => !self.candidate.clears && site_ms(self) > site_ms(present),
-            (false, true) => self.replaces_any() || site_ms(self) >= site_ms(present),
+            (true, false) => outdates(&self.candidate, &present.candidate),
+            (false, true) => !outdates(&present.candidate, &self.candidate),
             _ => replaces(rank(self), rank(present)),
         }
     }

@@ -49,6 +49,18 @@ pub struct RecordParts<'a, H> {
     pub headers: H,
 }
 
+impl<'a, H> RecordParts<'a, H> {
+    /// The parts of a record that has a key.
+    pub fn keyed(key: &'a [u8], value: Option<&'a [u8]>, headers: H) -> Self {
+        let key = Some(key);
+        RecordParts {
+            key,
+            value,
+            headers,
+        }
+    }
+}
+
 /// The overhead of a record that is alone in its batch: the batch header, plus the record's length,
 /// attributes, timestamp and offset.
 const OVERHEAD_BYTES: usize = BATCH_HEADER_BYTES + 19;

@@ -25,12 +25,12 @@ use std::time::Duration;
 use base::{lock, within};
 use bytes::Bytes;
 use edge_site::state::{ClientChange, DeliveryChange, SessionMove};
-use edge_site::{AckLevel, AppendRequest, Change};
+use edge_site::{AppendRequest, Change};
 
 use self::absence::Absence;
 pub(crate) use self::claim::{Arrival, Claimed};
 pub(crate) use self::missed::release_missed;
-pub(crate) use self::reconcile::reconcile;
+pub(crate) use self::reconcile::{await_log, reconcile};
 use crate::codec::packet::Will;
 use crate::hub::Hub;
 use crate::publish::{send_deferred_will, send_will};
@@ -83,13 +83,9 @@ async fn close_and_hand_over(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: boo
     }
     let locked = sessions.claims.lock(client_id).await;
     let view = sessions.view(client_id).await;
-    let is_withdrawn = |by: u64| view.has_epochs && by != to;
+    let is_withdrawn = view.logged.is_some_and(|one| one.epoch.requested_by != to);
     // A client that has connected here since, or is about to, keeps its session.
-    if view
-        .logged
-        .is_some_and(|one| is_withdrawn(one.epoch.requested_by))
-        || hub.clients.is_connecting(client_id)
-    {
+    if is_withdrawn || hub.clients.is_connecting(client_id) {
         return sessions.claims.invalidate(client_id);
     }
     close(&hub, client_id, Signal::TakenOver).await;
@@ -104,27 +100,17 @@ async fn await_sync(hub: &Hub) {
     }
 }
 
-/// Sends or schedules the will of a closed connection before its session is handed over. A delayed
-/// will must still be scheduled, because the client may abandon its new connection.
-async fn settle_will(
-    hub: &Arc<Hub>,
-    client_id: &Bytes,
-    will: Option<Will>,
-    view: &View,
-    ends: bool,
-) {
-    let loaded = || hub.wills.take_loaded(client_id).filter(|_| view.has_epochs);
-    match will.or_else(loaded) {
-        Some(will) if ends || will.delay_s == 0 => return send_will(hub, will, client_id).await,
-        Some(will) => {
-            let expiry_s = view.logged.map_or(0, |logged| logged.expiry_s);
-            let wait_s = will.delay_s.min(expiry_s).into();
-            hub.wills.defer(client_id, will, wait_s, view.seen);
-        }
-        None => {}
+/// Sends the will of a closed connection before its session is handed over. A delayed will stays
+/// with the session, because the client may abandon its new connection.
+async fn settle_will(hub: &Arc<Hub>, client_id: &Bytes, will: Option<Will>, ends: bool) {
+    let Some(will) = will.or_else(|| hub.wills.take_loaded(client_id)) else {
+        return hub.wills.keep(client_id, None).await;
+    };
+    if ends {
+        send_will(hub, will, client_id).await;
+    } else if let Some(will) = hub.sessions.keep_will(client_id, will) {
+        send_will(hub, will, client_id).await;
     }
-    // Clear the stored will.
-    hub.wills.keep(client_id, None).await;
 }
 
 /// Sends the deferred wills of clients that have not come back. Runs once a second.
@@ -155,15 +141,14 @@ async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends
             acknowledged,
         )));
     }
-    settle_will(hub, client_id, will, view, ends).await;
-    // Use an append request, because a change sent with `note_client` could overtake the will.
-    let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    settle_will(hub, client_id, will, ends).await;
     changes.push(ClientChange::HandedOver {
         to,
         place: position,
     });
     let client = String::from_utf8_lossy(client_id);
-    request.changes = vec![Change::client_in_order(&client, changes)];
+    // Use an append request, because a change sent with `note_client` could overtake the will.
+    let request = AppendRequest::changes([Change::client_in_order(&client, changes)]);
     // If it is refused, the other gateway takes the session after a while.
     within(CLOSE_TIMEOUT, hub.site.append(request)).await;
 }
@@ -202,10 +187,10 @@ async fn reload(hub: &Hub, client_id: &Bytes, basis: Basis) {
 /// other gateways join.
 pub(crate) async fn announce(hub: Arc<Hub>) {
     let mut members = hub.site.watch_members();
-    if hub.sessions.are_shared() {
+    if hub.site.is_founded() {
         return;
     }
-    while !hub.sessions.are_shared() {
+    while !hub.site.is_founded() {
         members.changed().await;
     }
     create_topics(hub.clone()).await;
@@ -222,24 +207,6 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     for group in groups.iter().filter(|group| group.counts().1 == 0) {
         hub.sessions.release_group(group).await;
     }
-}
-
-/// Waits until the site has epochs, and notes that. Otherwise only the next claim would, and the
-/// wills of the clients that are connected already would not be fenced until then.
-pub(crate) async fn await_epochs(hub: Arc<Hub>) {
-    let mut members = hub.site.watch_members();
-    while !hub.sessions.are_shared() {
-        members.changed().await;
-    }
-    while !hub
-        .site
-        .ask(|state| state.has_epochs())
-        .await
-        .unwrap_or_default()
-    {
-        base::tick::next().await;
-    }
-    hub.sessions.claims.note_epochs();
 }
 
 /// Creates the topics for retained messages and wills ahead of time, because topic creation needs a
@@ -298,35 +265,12 @@ async fn take_over_from(hub: Arc<Hub>, gone: u64) {
         lost.retain(|gateway| *gateway != gone);
         lost.push(gone);
     }
-    let wills = match gone {
-        0 => Vec::new(),
-        _ => hub.wills.of_gateway(gone).await,
-    };
-    if !adopted.is_empty() || !wills.is_empty() {
-        let gateway = edge_site::node_id(gone);
+    let wills = hub.wills.load(0, (gone != 0).then_some(gone)).await;
+    if !adopted.is_empty() || wills > 0 {
+        let (gateway, sessions) = (edge_site::node_id(gone), adopted.len());
         log::warn!(
-            "gateway {gateway} is gone, so this gateway has taken over {} sessions and {} wills of \
-             its clients",
-            adopted.len(),
-            wills.len()
+            "gateway {gateway} is gone, so this gateway has taken over {sessions} sessions and \
+             {wills} wills of its clients"
         );
     }
-    for (client_id, will) in wills {
-        let is_back = is_elsewhere(&hub, &client_id).await || hub.clients.is_connected(&client_id);
-        if !hub.wills.take_awaited(&client_id) || is_back {
-            continue;
-        }
-        // Note that the log may have this will from the failed gateway. `keep_will` returns a will
-        // that is due now, and stores a delayed one in its session.
-        hub.wills.expect(&client_id);
-        if let Some(will) = hub.sessions.keep_will(&client_id, will) {
-            send_will(&hub, will, &client_id).await;
-        }
-    }
-}
-
-/// Whether the client's session now belongs to another gateway.
-pub(crate) async fn is_elsewhere(hub: &Hub, client_id: &Bytes) -> bool {
-    let view = hub.sessions.view(client_id).await;
-    view.foreign().is_some_and(|found| found.gateway != 0)
 }

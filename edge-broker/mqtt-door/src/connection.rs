@@ -4,7 +4,7 @@
 //!   socket ─read─▶ frames ─▶ protocol ─▶ batcher ─▶ Site::append ─▶ tickets
 //!   socket ◀─write─ transmit ◀─ acks in order ◀──────────────────────────┘
 //!                      ▲
-//!                      └─ mailbox (live, committed), catch-up, spool, retained, owed, replay
+//!                      └─ mailbox (live, committed), catch-up, spool, retained, repeats, replay
 //! ```
 //!
 //! Everything is polled in one task, without an allocation or a lock per message. The socket is
@@ -23,12 +23,13 @@ mod close;
 mod logs;
 mod memory;
 mod outbound;
-mod owed;
 mod precedence;
 mod rate_limit;
 mod reload;
+mod repeats;
 mod replay;
 mod retained;
+mod stall;
 mod takeover;
 mod throttle;
 mod timers;
@@ -44,6 +45,7 @@ use std::task::{Context, Poll};
 use base::wall_ms;
 use bytes::BytesMut;
 use door::accounts::QuotaLease;
+use door::stall::Unread;
 use edge_site::{AppendRequest, Held, LossCause, Pressure, Ticket, TryAppendError, Urgency};
 use smol::io::{AsyncRead, AsyncWrite};
 
@@ -52,10 +54,10 @@ use self::backpressure::Permits;
 use self::batcher::{Batch, Batcher, Sent};
 use self::blocked::{Blocked, BlockedAppend, is_delivery_ack};
 pub(crate) use self::memory::footprint;
-use self::owed::Repeater;
 use self::precedence::Precedence;
 use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{ListenerPolicy, Origin};
+use self::repeats::Repeater;
 use self::replay::Replays;
 use self::retained::RetainedStream;
 use self::takeover::Takeover;
@@ -243,6 +245,12 @@ impl<S: Transport> Connection<S> {
         })
     }
 
+    /// Says whether the bytes that came with the CONNECT have waited through a stall.
+    pub(crate) fn after(mut self: Box<Self>, unread: Option<Unread>) -> Box<Self> {
+        self.batcher.unread = unread.filter(|it| it.is_given_up);
+        self
+    }
+
     /// Serves the client until either side ends the connection.
     ///
     /// The connection and its cleanup are kept out of this future to make it small, because ten
@@ -377,7 +385,8 @@ impl<S: Transport> Connection<S> {
             return answered;
         }
         with_scratch(|scratch| {
-            match Pin::new(&mut self.stream).poll_read(cx, &mut scratch[..bytes_max]) {
+            let read = || Pin::new(&mut self.stream).poll_read(cx, &mut scratch[..bytes_max]);
+            match door::stall::poll_noting(&mut self.batcher.unread, read) {
                 Poll::Pending => {
                     self.is_socket_drained = true;
                     answered
@@ -404,6 +413,9 @@ impl<S: Transport> Connection<S> {
         let mut progress = false;
         if self.received.is_empty() || self.is_full() || self.is_paced(now_ms) {
             return Ok(false);
+        }
+        if self.waits_after_stall() {
+            return Ok(true);
         }
         if self.batcher.refresh(&self.hub, self.received.len()) {
             self.wait_for_old_routes();
@@ -595,9 +607,12 @@ impl<S: Transport> Connection<S> {
         self.batcher.move_to(&mut self.batches);
         let mut progress = false;
         while self.blocked.append.is_none()
-            && let Some(batch) = self.batches.pop_front()
+            && let Some(mut batch) = self.batches.pop_front()
         {
             progress = true;
+            if let Some(age) = self.batcher.age() {
+                self.hub.site.backdate(&mut batch.request, age);
+            }
             let sent = batch.sent;
             match self.try_append(now_ms, batch.request) {
                 Ok(ticket) => {

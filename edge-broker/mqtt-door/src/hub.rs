@@ -26,7 +26,7 @@ use std::task::{Wake, Waker};
 
 use base::Live;
 use door::accounts::Accounts;
-use edge_site::{AckLevel, AppendRequest, Gauge, Site, Ticket, TryAppendError, Urgency};
+use edge_site::{AppendRequest, Gauge, Site, Ticket, TryAppendError, Urgency};
 use history::History;
 use routes::Routes;
 use smol::lock::Semaphore;
@@ -39,9 +39,9 @@ use crate::presence::{Policy, Presence};
 use crate::qos0::Sequencer;
 use crate::qos0::relay::Relay;
 use crate::read_ahead::ReadRequests;
+use crate::repeats::SearchRequests;
 use crate::retained::Retained;
 use crate::router::Router;
-use crate::search::SearchRequests;
 use crate::session::SessionStore;
 use crate::session::clients::Clients;
 use crate::session::will::Wills;
@@ -83,6 +83,7 @@ pub(crate) struct Hub {
     pub(crate) answers: Semaphore,
     pub(crate) requests: ReadRequests,
     pub(crate) searches: SearchRequests,
+    pub(crate) stall_hold: door::stall::Hold,
     read_turns: Arc<Semaphore>,
     submit: Waker,
 }
@@ -144,6 +145,7 @@ impl Hub {
             history: History::new(site.clone(), routes_now),
             replays: Arc::new(Gauge::new(REPLAYS_MAX)),
             answers: Semaphore::new(ANSWERS_MAX),
+            stall_hold: door::stall::Hold::default(),
             site,
             accounts: config.accounts.clone(),
             config: Live::new(config),
@@ -207,8 +209,7 @@ impl Hub {
     /// Has the relaxed appends committed without their usual delay. An empty append does that. If
     /// it is refused, they are committed no later than otherwise.
     pub(crate) fn request_commit(&self) {
-        let empty = AppendRequest::records(Vec::new(), AckLevel::Disk);
-        drop(self.try_append(empty, Urgency::Unhurried));
+        drop(self.try_append(AppendRequest::changes([]), Urgency::Unhurried));
     }
 
     /// Runs a session's read of the log when its turn comes. The read is a task of its own, because

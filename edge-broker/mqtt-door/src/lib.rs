@@ -43,9 +43,10 @@ mod qos0;
 mod queue;
 mod read_ahead;
 mod reload;
+mod repeats;
 mod retained;
 mod router;
-mod search;
+mod separation;
 mod session;
 mod spool;
 mod subscription;
@@ -172,7 +173,7 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     hub.site.pass_missed(committed);
     hub.spool.note_logged(hub.spool.committed().await);
     let awaiting_retained = hub.sessions.load(committed).await;
-    hub.wills.load(false).await;
+    hub.wills.load_at_start().await;
     let spool_dispatched = Arc::new(base::Signal::default());
     let dispatcher = delivery::dispatcher::run(hub.clone(), frames, spool_dispatched.clone());
     let dispatcher = hub.spawn("dispatcher", dispatcher);
@@ -245,7 +246,6 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
             publish::birth::repeat_births(clone_hub()),
         ),
         hub.spawn("founding of a site", cluster::announce(clone_hub())),
-        hub.spawn("wait for epochs", cluster::await_epochs(clone_hub())),
     ]
 }
 
@@ -255,7 +255,7 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
 /// In a site, existing topics get only the changes since the routes `before`, because the other
 /// gateways may have other routes.
 async fn create_topics(hub: &Arc<Hub>, before: Arc<Routes>) {
-    let is_shared = hub.site.members().list.len() > 1;
+    let is_shared = hub.site.has_peers();
     let hub = hub.clone();
     let created = async move {
         if is_shared {
@@ -310,7 +310,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         hub.expiry.watch(&hub.monitor);
         hub.relay.release();
         hub.subscriptions.forget_settled();
-        hub.sessions.follow_strays().await;
+        hub.sessions.follow_early_deliveries().await;
         hub.sessions.note_receipts(&hub.spool).await;
         cluster::detect_failed_gateways(&hub, &mut detector);
         let mut wills = hub.wills.take_due(&hub.sessions);
@@ -319,12 +319,13 @@ async fn run_housekeeping(hub: Arc<Hub>) {
             base::spawn(send_due_will(hub.clone(), client_id, will)).detach();
         }
         cluster::send_deferred_wills(&hub);
-        publish::discarded::correct_subscribers(&hub);
+        publish::correction::correct_subscribers(&hub);
     }
 }
 
 async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
-    match cluster::is_elsewhere(&hub, &client_id).await {
+    let view = hub.sessions.view(&client_id).await;
+    match view.foreign().is_some_and(|found| found.gateway != 0) {
         true => hub.wills.forget(&client_id),
         false if hub.clients.is_served(&client_id) => {}
         false => publish::send_will(&hub, will, &client_id).await,
@@ -506,7 +507,7 @@ impl Broker {
 
     /// What the MQTT door does while the disk takes nothing, or `None` in a site, where it waits.
     pub fn when_disk_fails(&self) -> Option<WhenDiskFails> {
-        let is_single = !self.hub.sessions.are_shared();
+        let is_single = !self.hub.site.is_founded();
         is_single.then(|| self.hub.config.get().mqtt.when_disk_fails)
     }
 

@@ -27,6 +27,7 @@ use bytes::{Bytes, BytesMut};
 use door::accounts::{Access, Identity, Login};
 use door::departures::Departure;
 use door::rights::{Realm, Rights};
+use door::stall::Unread;
 use door::{
     AddressPermit, Anonymous, Layers, Listener, PendingPermit, Refused, Socket, Stream, linger,
 };
@@ -178,6 +179,7 @@ async fn handshake(
         hub,
         stream,
         received: BytesMut::new(),
+        unread: None,
         peer,
         anonymous: door.anonymous,
         realm: door.realm,
@@ -233,6 +235,7 @@ struct PendingConnection<S> {
     hub: Arc<Hub>,
     stream: S,
     received: BytesMut,
+    unread: Option<Unread>,
     peer: Peer,
     anonymous: Anonymous,
     realm: Realm,
@@ -271,7 +274,8 @@ impl<S: Transport> PendingConnection<S> {
             self.hub.config.get().mqtt.packet_bytes_max,
             self.hub.site.memory(),
         );
-        read_connect(&mut self.stream, &mut self.received, bytes_max, memory).await
+        let read = read_connect(&mut self.stream, &mut self.received, bytes_max, memory);
+        door::stall::noting(&mut self.unread, read).await
     }
 
     /// Opens the session of an authenticated client and creates its connection, or refuses it.
@@ -389,6 +393,7 @@ impl<S: Transport> PendingConnection<S> {
         Connection::new(
             hub, stream, protocol, registered, mailbox, &received, origin,
         )
+        .after(self.unread)
     }
 
     /// Authenticates the client and returns it with its rights, or sends the refusal.

@@ -60,6 +60,7 @@ pub struct LateMessage {
     pub(crate) proposal: u64,
     /// The messages up to this frame are older.
     pub(crate) seen: u64,
+    pub(crate) is_after_separation: bool,
     /// Whether subscribers can have had it from that gateway's spool.
     pub(crate) is_spoolable: bool,
 }
@@ -324,11 +325,7 @@ impl<'a> AsRecord<'a> {
             (CLIENT_ID, Some(plain.client_id)),
         ];
         debug_assert!(self.parts().headers.eq(headers));
-        let parts = RecordParts {
-            key: Some(self.key),
-            value: self.value,
-            headers: headers.iter().copied(),
-        };
+        let parts = RecordParts::keyed(self.key, self.value, headers.iter().copied());
         items.push(partition, wall_ms, parts);
     }
 
@@ -339,11 +336,8 @@ impl<'a> AsRecord<'a> {
         let broker_headers = broker_headers.into_iter().flatten();
         let user = headers.map_or(&[][..], |headers| &headers.user).iter();
         let all = broker_headers.chain(user.map(|(name, value)| (&name[..], &value[..])));
-        RecordParts {
-            key: Some(self.key),
-            value: self.value,
-            headers: all.map(|(name, value)| (name, Some(value))),
-        }
+        let headers = all.map(|(name, value)| (name, Some(value)));
+        RecordParts::keyed(self.key, self.value, headers)
     }
 }
 
@@ -539,6 +533,15 @@ impl<'r> MqttRecord<'r> {
 
     pub(crate) fn payload(&self) -> &[u8] {
         self.record.value.unwrap_or_default()
+    }
+
+    /// The QoS at which it was published.
+    pub(crate) fn qos(&self) -> QoS {
+        match (self.was_live, self.is_exactly_once) {
+            (true, _) => QoS::AtMostOnce,
+            (_, true) => QoS::ExactlyOnce,
+            _ => QoS::AtLeastOnce,
+        }
     }
 
     pub(crate) fn is_retained(&self) -> bool {

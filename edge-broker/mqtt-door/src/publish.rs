@@ -6,7 +6,7 @@
 
 mod batch;
 pub(crate) mod birth;
-pub(crate) mod discarded;
+pub(crate) mod correction;
 pub(crate) mod large;
 pub(crate) mod numbered;
 pub(crate) mod presence;
@@ -144,7 +144,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
     if error == Some(TopicError::Refused(Refused::Fenced)) {
         if is_qos_0 && publish.retain {
             let payload = Digest::of(&publish.payload);
-            hub.retained.index().note_discarded(&publish.topic, payload);
+            (hub.retained.index().corrections).handle_sent(&publish.topic, payload);
         }
     } else if let Some(error) = error {
         let cause = match &error {
@@ -277,7 +277,7 @@ impl<'a> Audience<'a> {
             Audience::OfBirth { unless_away } => (unless_away, None),
             _ => return Vec::new(),
         };
-        let fence = hub.sessions.claims.fence(0, client_id, unless_away);
+        let fence = crate::session::fence(&hub.site, 0, client_id, unless_away);
         let condition = condition.map(|condition| Change::condition(0, condition));
         fence.into_iter().chain(condition).collect()
     }

@@ -95,7 +95,7 @@ impl Sequencer {
             };
             return messages.map(hold).fold(None, Option::or);
         }
-        if self.site.members().list.len() > 1 {
+        if self.site.has_peers() {
             let last = self.order.last_append(slot);
             run.iter()
                 .for_each(|it| self.relay.send(it, client_id, last));

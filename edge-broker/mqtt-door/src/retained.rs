@@ -28,28 +28,30 @@ mod site;
 mod spooled;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use base::lock;
 use bytes::Bytes;
 use edge_site::headers::PRESENCE;
 use edge_site::{
-    CommittedFrame, Held, RETAINED, ReadError, RecordBatch, Site, Topic, TopicError, TopicPartition,
+    CommittedFrame, Held, RETAINED, ReadError, Recency, RecordBatch, RecordDate, Site, Stamp,
+    Topic, TopicError, TopicPartition,
 };
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::channel::{Receiver, Sender};
 
-pub use self::index::Moment;
+use self::index::PresenceRecord;
+pub(crate) use self::index::RetainedIndex;
 pub(crate) use self::index::{Found, PageLimits, Source};
-use self::index::{PresenceRecord, RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
 pub(crate) use self::record::{BIRTH_MARK, RetainedRecord, WILL_MARK, level_of, refuse_together};
-use crate::digest::Digest;
+use crate::codec::packet::QoS;
 use crate::message::expiry::Expiry;
 use crate::message::{MqttRecord, STAMP};
 use crate::metrics::Monitor;
+pub use crate::position::moment::Moment;
 use crate::spool::Spool;
 
 type Channel = (Sender<()>, Receiver<()>);
@@ -68,9 +70,10 @@ pub(crate) struct Retained {
     expiry: Expiry,
     /// The time of the site, less the monotonic time of this process.
     site_offset_ms: Arc<AtomicI64>,
-    /// Whether every gateway of the site understands stamps, the site times that decide which
-    /// retained message of a topic is newest.
+    /// Whether there are other gateways, so that retained messages get stamps.
     has_stamps: AtomicBool,
+    /// Whether frames have dates, which are more exact than stamps.
+    has_dates: AtomicBool,
     /// For each awaited frame, a channel that closes when the index reaches that frame.
     awaited: Mutex<BTreeMap<u64, Channel>>,
     /// Signals when the index has presence records.
@@ -91,6 +94,7 @@ impl Retained {
             expiry: Expiry::new(&monitor),
             site_offset_ms: Arc::default(),
             has_stamps: AtomicBool::new(false),
+            has_dates: AtomicBool::new(false),
             site,
             monitor,
             spool,
@@ -140,34 +144,22 @@ impl Retained {
         let log = self.topic().map(|topic| topic.id);
         let batches = frame.batches.iter();
         let batches = batches.filter(|(partition, _)| Some(partition.topic) == log);
-        let mut found: Vec<_> = batches
-            .flat_map(|(_, batch)| decode_records(batch))
-            .collect();
-        // The leader's copies keep the times of their originals.
-        for one in found.iter_mut().filter(|one| one.stamp.gateway != 0) {
-            one.late_ms = frame.late.map(|late| late.accepted_ms);
-        }
+        let is_dated = frame.late.is_some() || self.has_dates.load(Ordering::Relaxed);
+        let recency = is_dated.then(|| Recency::of_frame(frame, &set_back));
+        let found = batches.flat_map(|(_, batch)| decode_records(batch, recency));
+        let mut found: Vec<_> = found.collect();
         let mut index = self.index();
         if let Some(log) = log.filter(|_| !found.is_empty()) {
             index.follow(log);
         }
-        for one in &mut found {
-            one.is_superseded = !index.apply(one, frame.index);
-        }
-        index.log_spooled(proposal, &found);
-        for one in found.iter().filter(|one| !one.was_live) {
-            if index.is_replaced_at_qos_0(&one.topic) {
-                index.note_discarded(&one.topic, Digest::of(&one.payload));
-            }
-        }
         let is_own = frame.last_append > 0 || frame.gateway == self.site.store_id();
-        index.settle_values(&found, is_own.then_some(frame.last_append));
-        index.pass(frame.index, frame.last_append);
+        let own = is_own.then_some((proposal, frame.last_append));
+        index.apply_frame(frame.index, own, &mut found);
         if !found.is_empty() {
             self.charge(&index);
             self.notify_presence(&index);
         }
-        found.retain(|one| !one.stamp.is_copy());
+        found.retain(|one| !one.date.stamp.is_copy());
         let reached = index.frame;
         drop(index);
         let mut awaited = lock(&self.awaited);
@@ -238,8 +230,8 @@ impl Retained {
     }
 }
 
-/// The records of a batch of `_retained`.
-fn decode_records(batch: &RecordBatch) -> Vec<Found> {
+/// The records of a batch of `_retained`, with the recency of their frame if that is known.
+fn decode_records(batch: &RecordBatch, recency: Option<Recency>) -> Vec<Found> {
     let Ok(records) = batch.decompress(DECOMPRESSED_BYTES_MAX) else {
         log::error!("a batch of retained messages cannot be decoded, so it is left out");
         return Vec::new();
@@ -247,10 +239,11 @@ fn decode_records(batch: &RecordBatch) -> Vec<Found> {
     let found = records.views().flatten().filter_map(|record| {
         let message = MqttRecord::new(record);
         let expiry_s = message.as_ref().and_then(MqttRecord::expiry_s);
-        let (mut stamp, mut mark, mut will_mark) = (None, None, None);
+        let (stamp, has_own_date) = Stamp::of(&record);
+        let frame = recency.filter(|_| !has_own_date);
+        let (mut mark, mut will_mark) = (None, None);
         let mut is_repeated_birth = false;
         for (name, text) in record.headers() {
-            stamp = text.filter(|_| name == STAMP).and_then(Stamp::parse);
             mark = mark.or(text.filter(|_| name == PRESENCE));
             let is_of_will = |text: &&[u8]| name == STAMP && text.starts_with(WILL_MARK.as_bytes());
             will_mark = will_mark.or(text.filter(is_of_will));
@@ -266,12 +259,10 @@ fn decode_records(batch: &RecordBatch) -> Vec<Found> {
             will_mark: records.bytes().slice_ref(will_mark.unwrap_or_default()),
             is_repeated_birth,
             is_superseded: false,
-            stamp: stamp.unwrap_or_default(),
-            late_ms: None,
+            date: RecordDate { stamp, frame },
             offset: record.offset,
             is_message: record.value.is_some(),
-            was_live: message.as_ref().is_some_and(|message| message.was_live),
-            is_exactly_once: message.is_some_and(|message| message.is_exactly_once),
+            qos: message.map_or(QoS::AtLeastOnce, |message| message.qos()),
             stored_ms: record.timestamp_ms,
             expiry_s,
             sender: records.bytes().slice_ref(client.unwrap_or_default()),

@@ -38,7 +38,7 @@ use edge_site::state::{ClientChange, DeliveryChange};
 use edge_site::{Held, LossCause, Refused, Site};
 use smol::channel::Sender;
 
-pub(crate) use self::claims::{Claims, ClientLock};
+pub(crate) use self::claims::{Claims, ClientLock, fence};
 pub(crate) use self::handover::Fetched;
 pub(crate) use self::listing::Found as ListedSession;
 pub use self::listing::{SessionInfo, SessionState};
@@ -80,7 +80,7 @@ pub(crate) struct SessionStore {
     /// Dropped messages that can only be counted by reading the log.
     unread: unread::Unread,
     cursors: cursors::Cursors,
-    strays: deliveries::Strays,
+    followed: deliveries::Followed,
     /// The delayed wills of sessions that were ended since the last tick.
     evicted_wills: Mutex<Vec<DueWill>>,
 }
@@ -166,7 +166,7 @@ impl SessionStore {
         SessionStore {
             payloads: Payloads::new(site.memory().doors()),
             unread: unread::Unread::new(&site),
-            claims: Arc::new(Claims::new(site.members().list.is_empty())),
+            claims: Arc::new(Claims::new(!site.is_founded())),
             site,
             monitor,
             router,
@@ -176,7 +176,7 @@ impl SessionStore {
             groups: Groups::default(),
             last_leaves: Mutex::default(),
             cursors: Mutex::default(),
-            strays: deliveries::Strays::default(),
+            followed: deliveries::Followed::default(),
             evicted_wills: Mutex::default(),
             awaited: Mutex::default(),
             next_id: AtomicU64::new(1),
@@ -207,7 +207,7 @@ impl SessionStore {
         };
         // In a site every connection is recorded, so that other gateways close the client's older
         // one.
-        let is_logged = request.expiry_s > 0 || found.opened.is_present || self.are_shared();
+        let is_logged = request.expiry_s > 0 || found.opened.is_present || self.site.is_founded();
         if is_logged && !request.is_claimed {
             let set_expiry = ClientChange::Kept(request.expiry_s);
             self.site.note_client(&string(client_id), set_expiry);
@@ -262,7 +262,7 @@ impl SessionStore {
     /// subscribes again after a restart, too.
     pub(crate) fn note_if_void(&self, session: &Session) {
         let is_empty = session.filters().len() == 0 && session.marks.is_empty();
-        if session.lacks_subscriptions && is_empty && !self.are_shared() {
+        if session.lacks_subscriptions && is_empty && !self.site.is_founded() {
             let client = string(&session.client_id);
             self.site.note_client(&client, ClientChange::Ended);
         }
@@ -326,7 +326,7 @@ impl SessionStore {
     /// Records the departure of a client without a persistent session, because the other gateways
     /// know that it was here.
     pub(crate) fn note_gone(&self, client_id: &Bytes) {
-        if self.are_shared() {
+        if self.site.is_founded() {
             if self.claims.claim_of(client_id).is_some() && !self.knows(client_id) {
                 self.claims.forget(client_id);
             }
@@ -367,8 +367,8 @@ impl SessionStore {
 
     /// Keeps what the client of a session that has just left has had beyond its position.
     fn keep_progress(&self, session: &mut Session, mailbox: &Arc<Mailbox>) {
-        session.owed.take_if(|owed| owed.is_empty());
-        mailbox.lock().log.handle_in_flight(session.owed_from());
+        session.repeats.take_if(|it| it.is_empty());
+        mailbox.lock().log.handle_in_flight(session.repeats_from());
         let first = mailbox.first_frame().unwrap_or(u64::MAX);
         let acknowledged = session.outbox.acknowledged();
         let beyond = acknowledged.filter(|it| it.next.frame >= first);
@@ -380,11 +380,9 @@ impl SessionStore {
     fn note_expiry(&self, client_id: &Bytes, expiry_s: u32) {
         let client = string(client_id);
         let seen = self.site.committed_index();
-        if self.claims.has_epochs() {
+        if self.site.is_founded() {
             let unclaimed = ClientChange::Unclaimed { seen };
             self.site.note_client(&client, unclaimed);
-        } else if self.are_shared() {
-            return;
         }
         self.site.note_client(&client, ClientChange::Kept(expiry_s));
     }
@@ -476,7 +474,7 @@ impl SessionStore {
         for client_id in expired {
             // A session with an open claim was created or resumed here while the log was
             // unreachable.
-            match self.are_shared() && self.claims.claim_of(&client_id).is_none() {
+            match self.site.is_founded() && self.claims.claim_of(&client_id).is_none() {
                 true => self.claims.invalidate(&client_id),
                 false => self.end_if_expired(&client_id),
             }

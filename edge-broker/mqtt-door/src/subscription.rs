@@ -3,7 +3,7 @@
 //! Each subscription belongs to a session, and matching messages go to that session's mailbox.
 //! While the client is offline, its mailbox only records where in the log the messages are.
 //!
-//! Lock order: the subscriptions, then the index of retained messages or one mailbox.
+//! Lock order: the subscriptions, then one mailbox, then the index of retained messages.
 
 mod early;
 pub(crate) mod ended;
@@ -462,8 +462,7 @@ impl Subscriptions {
         Some(receiver.delivery(&message, Some(position)))
     }
 
-    /// Builds the delivery of a record that a session is to get once more, or returns `None` if the
-    /// message must not be repeated.
+    /// Builds the delivery of a record that a session is to get once more, unless that is at QoS 2.
     pub(crate) fn repeat_for(
         &self,
         session: u64,
@@ -473,8 +472,7 @@ impl Subscriptions {
         let receivers = self.subscribers_of(position.frame, record, Some(session));
         let message = Arc::new(record.message()?);
         let delivery = receivers.first()?.delivery(&message, Some(position));
-        let is_once_at_most = message.publish.qos == QoS::AtMostOnce && !record.is_retained();
-        (delivery.qos != QoS::ExactlyOnce && !is_once_at_most).then_some(delivery)
+        (delivery.qos != QoS::ExactlyOnce).then_some(delivery)
     }
 
     /// Finds the sessions that get the message of a record, or have had it in any way. A retained

@@ -57,6 +57,7 @@ pub use model::memory::{
     Gauge, Held, Memory, MemoryRefusal, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT,
 };
 pub use model::read_committed::Committed;
+pub use model::recency::{Recency, RecordDate, Stamp, Succession};
 pub use model::rule_checkpoint::RulePlace;
 pub use model::state::holes::LostOffsets;
 pub use model::state::{Aborted, Member, Members, Role};

@@ -34,6 +34,7 @@ pub(crate) mod notes;
 pub mod omission;
 pub mod proposal;
 pub mod read_committed;
+pub(crate) mod recency;
 pub mod referee;
 pub mod resend;
 pub(crate) mod rule_checkpoint;

@@ -129,6 +129,9 @@ fn of_change(change: &DeliveryChange) -> Value {
             wills,
         } => json!({ "kind": "resent", "frames": frames, "seen": seen, "wills": wills }),
         DeliveryChange::Corrected(noted_in) => json!({ "kind": "corrected", "noted_in": noted_in }),
+        DeliveryChange::Began { filter, frames } => {
+            json!({ "kind": "began", "filter": filter, "frames": frames })
+        }
     }
 }
 
@@ -139,8 +142,8 @@ fn of_state(state: &State) -> Vec<Value> {
             found.extend(of_client(client, of_deliveries(deliveries)));
         }
     }
-    if state.clients.last_stray() > 0 {
-        found.push(json!({ "kind": "stray", "frame": state.clients.last_stray() }));
+    if state.clients.last_early_delivery() > 0 {
+        found.push(json!({ "kind": "stray", "frame": state.clients.last_early_delivery() }));
     }
     for (tp, kept_from) in state.starts() {
         let start = state.partition(tp).unwrap().start;

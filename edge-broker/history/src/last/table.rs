@@ -8,11 +8,10 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use edge_log::Run;
-use edge_site::{LogPosition, TopicPartition};
+use edge_site::{LogPosition, Recency, TopicPartition};
 
 use crate::Filter;
-use crate::index::Candidate;
-use crate::recency::replaces;
+use crate::index::{Candidate, outdates, replaces};
 
 const NAME_BYTES_MAX: usize = 2 << 20;
 
@@ -43,6 +42,10 @@ impl LastValue {
         self.candidate.rank(self.partition).0
     }
 
+    pub(crate) fn recency(&self) -> Recency {
+        self.candidate.recency
+    }
+
     pub(super) fn payload_bytes(&self) -> usize {
         self.candidate.payload_bytes as usize
     }
@@ -62,13 +65,11 @@ struct Newest {
 
 impl Newest {
     fn value(&self) -> Option<LastValue> {
-        let site_ms = |value: &LastValue| value.candidate.recency.site_ms;
-        // The tombstone of a retained message that has expired must not hide an unretained one.
-        let retained = self.retained.as_deref().filter(|it| !it.candidate.clears);
-        let newest = retained
-            .into_iter()
-            .chain(&self.message)
-            .max_by_key(|it| site_ms(it));
+        let is_newer = |retained: &&LastValue| {
+            (self.message).is_none_or(|it| outdates(&retained.candidate, &it.candidate))
+        };
+        let retained = self.retained.as_deref().filter(is_newer);
+        let newest = retained.or(self.message.as_ref());
         newest.filter(|it| !it.candidate.clears).copied()
     }
 }

@@ -262,14 +262,12 @@ async fn send(
         NO_ACKS => AckLevel::Memory,
         _ => AckLevel::Disk,
     };
-    // The leader refuses a late batch of an idempotent producer by its sequence number.
-    let is_idempotent = batch.header().producer_id >= 0;
-    let append = AppendRequest::batches(vec![(tp, batch)], level);
-    let append = if is_idempotent {
-        append
-    } else {
-        append.withdrawable()
-    };
+    // The leader refuses a late batch of a transaction, once that has ended.
+    let is_transactional = batch.header().is_transactional();
+    let mut append = AppendRequest::batches(vec![(tp, batch)], level);
+    if !is_transactional {
+        append = append.withdrawable();
+    }
     Ok(Sent {
         tp,
         ticket: site.append(append).await?,

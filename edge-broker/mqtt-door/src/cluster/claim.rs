@@ -16,7 +16,7 @@ use std::time::Duration;
 use base::within;
 use bytes::Bytes;
 use edge_site::state::{ClientChange, SessionStart};
-use edge_site::{AckLevel, AppendRequest, Change, Refused};
+use edge_site::{AppendRequest, Change, Refused};
 use smol::future::or;
 
 use super::{await_dispatcher, fetch, reload};
@@ -59,7 +59,7 @@ impl Claimed {
     /// Applies the outcome to the session that the client gets.
     pub(crate) fn apply(&self, hub: &Hub, session: &mut Session) {
         hub.sessions.set_basis(&session.client_id, self.basis);
-        session.handle_claimed(hub.sessions.claims.has_epochs(), self.is_confirmed);
+        session.handle_claimed(self.is_confirmed);
         (session.outbox).expect_offers_until(hub.site.committed_index());
         if let Some(frame) = self.left_in {
             session.outbox.expect_no_repeats_after(frame);
@@ -85,6 +85,7 @@ impl Arrival<'_> {
         if is_alive && hub.sessions.has_leader() {
             self.ask_owner(&view, logged).await;
             view = sessions.view(self.client_id).await;
+            view.was_asked_for = true;
             if let Some(current) = &mut view.logged
                 && current.epoch.claimed == logged.epoch.claimed
             {
@@ -107,10 +108,7 @@ impl Arrival<'_> {
     async fn ask_owner(&self, view: &View, logged: Logged) {
         let (hub, client_id) = (self.hub, self.client_id);
         let (seen, ends) = (view.seen, self.is_clean);
-        let request = match view.has_epochs {
-            true => ClientChange::Requested { seen, ends },
-            false => ClientChange::Wanted { ends },
-        };
+        let request = ClientChange::Requested { seen, ends };
         let handed_over = async { drop(hub.sessions.request_handover(client_id, request).await) };
         let abandoned = async {
             let is_same = |now: Logged| now.epoch.claimed == logged.epoch.claimed;
@@ -154,11 +152,9 @@ impl Arrival<'_> {
         if claim.is_some() && start == SessionStart::Resume {
             hub.sessions.note_resending(client_id, view.seen);
         }
-        let is_certain = claim.is_none() && view.has_epochs;
+        let left_in = view.logged.and_then(|one| one.left_in);
         Some(Claimed {
-            left_in: view
-                .logged
-                .and_then(|one| one.left_in.filter(|_| is_certain)),
+            left_in: left_in.filter(|_| claim.is_none()),
             is_confirmed: claim.is_none(),
             basis,
             has_will: has_will && claim != Some(OpenClaim::Refused),
@@ -168,22 +164,15 @@ impl Arrival<'_> {
     /// Builds the request for the claim, and returns whether it includes the will. Storing both
     /// together means that a leader that knows of the connection can always send its will.
     fn append_request(&self, view: &View, start: SessionStart) -> (AppendRequest, bool) {
-        let (seen, expiry_s) = (view.seen, self.expiry_s);
-        let set_expiry = || ClientChange::Kept(expiry_s);
-        let changes = match start {
-            _ if view.has_epochs => vec![ClientChange::Claimed {
-                seen,
-                expiry_s,
-                start,
-            }],
-            SessionStart::Clean => vec![set_expiry(), ClientChange::Ended, set_expiry()],
-            _ => vec![set_expiry()],
+        let claim = ClientChange::Claimed {
+            seen: view.seen,
+            expiry_s: self.expiry_s,
+            start,
         };
-        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         let client = String::from_utf8_lossy(self.client_id);
-        request.changes = vec![Change::client_in_order(&client, changes)];
+        let mut request = AppendRequest::changes([Change::client_in_order(&client, vec![claim])]);
         let wills = &self.hub.wills;
-        if view.foreign().is_some() {
+        if view.foreign().is_some() || view.was_asked_for {
             wills.expect(self.client_id);
         }
         let has_will =

@@ -53,8 +53,10 @@ async fn release(hub: &Arc<Hub>, after: u64, trip: &RoundTrip) {
         (frame > after).then_some(frame)
     };
     hub.sessions.settle_groups(missed_by).await;
-    hub.subscriptions.settle(missed_by);
+    let mut starts = hub.subscriptions.settle(missed_by);
     hub.site.note_caught_up(trip);
+    starts.retain(|(client, ..)| hub.sessions.knows(&client.clone().into()));
+    hub.site.store_starts(trip, starts).await;
 }
 
 /// `has_claims` means that the log has decided on the claims that this gateway has submitted.

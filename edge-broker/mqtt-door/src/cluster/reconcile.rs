@@ -13,6 +13,7 @@
 //! gateway has restarted.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +22,7 @@ use edge_site::state::ClientChange;
 use super::{await_dispatcher, close, reload};
 use crate::hub::Hub;
 use crate::session::clients::Signal;
+use crate::session::will::GRACE_MS;
 use crate::session::{Basis, Logged, View};
 
 /// The delay before retrying when there is no leader or the log refuses a request.
@@ -36,7 +38,7 @@ pub(crate) async fn reconcile(hub: Arc<Hub>) {
     if !claims.is_in_sync() {
         await_log(&hub).await;
         hub.sessions.refresh_mark().await;
-        hub.wills.load(true).await;
+        hub.wills.load(GRACE_MS, None).await;
         let all = hub.sessions.owned_clients().await;
         all.iter()
             .for_each(|client_id| claims.invalidate(client_id));
@@ -47,6 +49,9 @@ pub(crate) async fn reconcile(hub: Arc<Hub>) {
         await_log(&hub).await;
         await_missed(&hub).await;
         check_all(&hub, &claims.invalidated_by(round), round).await;
+        if claims.has_abandoned.swap(false, Ordering::Relaxed) {
+            hub.wills.load(0, None).await;
+        }
     }
 }
 
@@ -63,7 +68,7 @@ pub(super) async fn check_now(hub: &Arc<Hub>, clients: &[Bytes]) {
 }
 
 /// Waits until the log contains everything that this gateway has submitted so far.
-async fn await_log(hub: &Hub) {
+pub(crate) async fn await_log(hub: &Hub) {
     // Without a leader the request would only go to the spool.
     while !hub.sessions.has_leader() || hub.sessions.commit_changes(Vec::new()).await.is_err() {
         smol::Timer::after(RETRY).await;
@@ -157,6 +162,7 @@ async fn load_offline(hub: &Hub, client_id: &Bytes, logged: Logged) {
     }
     reload(hub, client_id, Basis::Held(logged.epoch.since)).await;
     if !logged.is_away {
+        (hub.sessions.claims.has_abandoned).store(true, Ordering::Relaxed);
         hub.site.note_client(&client, ClientChange::Left);
     }
 }

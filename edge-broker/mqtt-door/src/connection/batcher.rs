@@ -4,9 +4,10 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use door::stall::Unread;
 use edge_site::core::FRAME_BYTES_MAX;
 use edge_site::state::ClientChange;
 use edge_site::{
@@ -126,6 +127,8 @@ pub(super) struct Batcher {
     bytes: usize,
     /// The size of the current read, used to preallocate the first batch.
     read_bytes: usize,
+    /// Set if the input has waited through a stall.
+    pub(super) unread: Option<Unread>,
 }
 
 /// A request to the site has to stay under a megabyte, unless one record is larger.
@@ -147,6 +150,13 @@ impl Batcher {
     /// The total size of the batched records in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// How long ago the input counts as accepted, if not now.
+    pub(super) fn age(&self) -> Option<Duration> {
+        self.unread
+            .filter(|it| it.is_given_up)
+            .map(|it| it.since.elapsed())
     }
 
     /// Moves the batches that were gathered to the end of a queue.
@@ -271,6 +281,7 @@ impl Batcher {
             );
             return Ok(());
         };
+        let wall_ms = wall_ms - self.age().map_or(0, |age| age.as_millis() as i64);
         let added = self.add_for(&cached, hub, protocol, &publish, wall_ms);
         self.next = Some(cached);
         added.map_err(|refused| (publish, refused))
@@ -297,7 +308,9 @@ impl Batcher {
         }
         let retained_topic = publish.retain.then(|| hub.retained.topic()).flatten();
         let retained = retained_topic.map(|retained_topic| {
-            let record = hub.retained.record(&retained_topic, publish, &client_id);
+            let mut record = hub.retained.record(&retained_topic, publish, &client_id);
+            self.age()
+                .inspect(|age| record.backdate(&hub.retained, *age));
             (retained_topic.partition(0), record)
         });
         let retained_bytes = retained.as_ref().map_or(0, |(_, record)| record.bytes());
@@ -556,7 +569,7 @@ impl Batch {
         hub.sequencer.begin_retained(publish, client_id, number);
         // The leader may have to judge an old will by this birth, so it must learn of it soon.
         let is_birth = hub.wills.judge.note_published(client_id, publish);
-        self.is_awaited |= is_birth && self.request.relaxed && hub.sessions.are_shared();
+        self.is_awaited |= is_birth && self.request.relaxed && hub.site.is_founded();
         self.sent.retained = Some(partition.topic);
         let items = &mut self.request.items;
         items.push(*partition, wall_ms, record.parts());

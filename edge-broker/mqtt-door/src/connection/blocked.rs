@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use base::wall_ms;
 use edge_site::{LossCause, Refused, Ticket, TopicError};
 use smol::channel::Receiver;
+use smol::future::Boxed;
 
 use super::batcher::Sent;
 use super::throttle::is_publish;
@@ -29,6 +30,8 @@ pub(super) struct Blocked {
     pub(super) target: Option<Box<AwaitedTarget>>,
     /// A pause while a subscriber drains its QoS 0 backlog, or after the routes have changed.
     pub(super) subscriber: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// The wait after a stall, which tells whether the client has replaced this connection.
+    pub(super) stall: Option<Boxed<bool>>,
 }
 
 /// An append that waits for capacity at the site. It precedes the connection's `batches`.
@@ -59,12 +62,9 @@ pub(super) fn is_delivery_ack(first: u8) -> bool {
 
 impl<S: Transport> Connection<S> {
     pub(super) fn is_blocked(&self) -> bool {
-        let Blocked {
-            append,
-            target,
-            subscriber,
-        } = &self.blocked;
-        append.is_some() || target.is_some() || subscriber.is_some() || !self.batches.is_empty()
+        let it = &self.blocked;
+        let is_paused = it.subscriber.is_some() || it.stall.is_some();
+        it.append.is_some() || it.target.is_some() || is_paused || !self.batches.is_empty()
     }
 
     /// Whether parsing of the received bytes has to pause.
@@ -139,6 +139,12 @@ impl<S: Transport> Connection<S> {
         progress |= subscriber
             .take_if(|pause| pause.as_mut().poll(cx).is_ready())
             .is_some();
+        if let Some(Poll::Ready(is_replaced)) =
+            self.blocked.stall.as_mut().map(|it| it.as_mut().poll(cx))
+        {
+            self.handle_stall_passed(is_replaced);
+            progress = true;
+        }
         Ok(progress)
     }
 

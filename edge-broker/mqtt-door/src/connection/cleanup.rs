@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use edge_site::{AckLevel, AppendRequest, Appended, LossCause, Pressure, Refused, TopicPartition};
+use edge_site::{AppendRequest, Appended, LossCause, Pressure, Refused, TopicPartition};
 
 use super::blocked::{Blocked, BlockedAppend};
 use super::retained::RetainedStream;
@@ -218,8 +218,7 @@ impl Cleanup {
         if !persistent.pending_acks.is_empty() {
             // An empty append flushes relaxed changes, which would otherwise wait for more traffic.
             // They must be stored before the session can end.
-            let flush = AppendRequest::records(Vec::new(), AckLevel::Disk);
-            let _ = self.hub.site.append(flush).await;
+            let _ = self.hub.site.append(AppendRequest::changes([])).await;
         }
         let until = Instant::now() + SETTLE_TIMEOUT;
         for in_flight in std::mem::take(&mut self.in_flight) {

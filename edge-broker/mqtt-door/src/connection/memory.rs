@@ -16,7 +16,7 @@
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
 //! | cached routes of its MQTT topics | `CACHED_TOPICS_MAX` entries (3) | yes |
 //! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
-//! | topics on which it may be owed a message | `owed::TOPICS_MAX` | as stored state |
+//! | topics on which it may be owed a message | `session::TOPICS_MAX` | as stored state |
 //! | its will | a CONNECT, `CONNECT_BYTES_MAX` | as stored state |
 //! | its subscriptions | `subscription_bytes_max` | as stored state |
 //! | QoS 2 packet ids that await its PUBREL | 65,535 | as stored state |
@@ -38,7 +38,7 @@ use door::rights::Rights;
 use door::{Layers, Stream};
 use edge_site::heap::block_bytes;
 
-use super::owed::Repeater;
+use super::repeats::Repeater;
 use super::{Connection, InFlightAppend, READ_BYTES, Transport};
 use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::session::EndedFilters;

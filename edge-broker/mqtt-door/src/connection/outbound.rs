@@ -165,7 +165,7 @@ impl<S: Transport> Connection<S> {
             return Ok(true);
         }
         if let Some((resent, next_frame)) = contents.take_resent() {
-            self.protocol.owed().handle_resent(resent, next_frame);
+            self.protocol.repeats().handle_resent(resent, next_frame);
         }
         SpoolReader::keep_in(&mut self.spool, || contents.first_spooled().is_some());
         let is_in_proposal = SpoolReader::is_delivering(self.spool.as_deref());
@@ -198,7 +198,7 @@ impl<S: Transport> Connection<S> {
     #[inline]
     fn acknowledged(&self) -> Option<Acknowledged> {
         let session = self.protocol.session();
-        let is_held = session.outbox.has_gap() || session.owed_from().is_some();
+        let is_held = session.outbox.has_gap() || session.repeats_from().is_some();
         (is_held || self.mailbox.has_ended()).then(|| session.outbox.acknowledged())?
     }
 
@@ -239,7 +239,7 @@ impl<S: Transport> Connection<S> {
     /// messages get a fair share of the in-flight window and the transmit buffer.
     fn is_live_turn(&self) -> bool {
         let has_share = self.live_in_a_row < LIVE_IN_A_ROW_MAX || !self.may_send_retained();
-        has_share && !self.has_retained_first() && !self.has_too_many_doubts()
+        has_share && !self.has_retained_first() && !self.has_too_many_repeats()
     }
 
     fn deliver_live_one(&mut self, mail: Delivery) {
@@ -445,7 +445,6 @@ impl<S: Transport> Connection<S> {
                 Poll::Ready(Some(mail)) => {
                     self.retained.note_sent(&mail, self.protocol.session());
                     self.note_retained_sent();
-                    self.note_retained_value(&mail);
                     self.deliver(mail);
                 }
                 Poll::Ready(None) => {}

@@ -43,7 +43,7 @@ impl<S: Transport> Connection<S> {
             progress |= self.poll_catch_up(cx);
             progress |= self.poll_spool(cx);
             progress |= self.poll_retained(cx);
-            progress |= self.poll_owed(cx);
+            progress |= self.poll_repeats(cx);
             progress |= self.poll_replays(cx);
         }
         Ok(progress)
@@ -59,6 +59,7 @@ impl<S: Transport> Connection<S> {
         self.protocol.renew_rights()?;
         // The successor has rate limits of its own, whereas a quota holds for both.
         self.rate_limits = None;
+        self.handle_stall_passed(true);
         if self.takeover.is_none() {
             // Only a read after the takeover shows that nothing has arrived before it.
             door::recheck_sockets();

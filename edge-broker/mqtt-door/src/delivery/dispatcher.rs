@@ -178,7 +178,7 @@ impl Dispatcher {
     async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, proposal: u64) {
         if frame.late.is_some() {
             // The receipts for its messages precede it, and sessions that catch up need them, too.
-            hub.sessions.follow_strays().await;
+            hub.sessions.follow_early_deliveries().await;
         }
         hub.subscriptions.set_dispatching(frame.index);
         self.refresh_interest(hub);
@@ -215,7 +215,7 @@ impl Dispatcher {
     /// have changed.
     fn refresh_interest(&mut self, hub: &Hub) {
         let versions = (hub.subscriptions.version(), hub.router.history.version());
-        let has_peers = hub.site.members().list.len() > 1;
+        let has_peers = hub.site.has_peers();
         if (versions, has_peers) != (self.versions, self.has_peers) {
             self.versions = versions;
             self.has_peers = has_peers;
@@ -258,7 +258,7 @@ async fn deliver_batch(hub: &Hub, decoded: &DecodedBatch<'_>, is_foreign: bool, 
     let mut run = Run::default();
     for (position, record) in decoded.messages(is_foreign) {
         burst.count += 1;
-        if record.was_live && hub.retained.is_replaced_at_qos_0(&record.topic) {
+        if record.was_live && hub.retained.index().is_replaced_at_qos_0(&record.topic) {
             continue;
         }
         if !run.accepts(&record) {

@@ -1,4 +1,4 @@
-//! Looks up the newest messages for the sessions that may be owed them (`position::owed`).
+//! Looks up the newest messages for the sessions that may be owed them (`separation::session`).
 //!
 //! One pass over the log serves all sessions that wait. It reads the frames since the separation,
 //! which can take long, so the sessions go on with their other messages meanwhile.
@@ -10,17 +10,17 @@ use std::time::{Duration, Instant};
 
 use base::lock;
 use edge_site::state::Resent;
-use edge_site::{CommittedFrame, FrameReadError, Held, LogPosition, TopicPartition};
+use edge_site::{CommittedFrame, FrameReadError, Held, LogPosition, Recency, TopicPartition};
 use smol::channel::bounded;
 use smol::future::{Boxed, yield_now};
 
 use crate::digest::Digest;
 use crate::hub::Hub;
 use crate::message::{Delivery, MqttRecord};
-use crate::position::newest::{Candidate, Search};
-use crate::position::owed::{Owed, TOPICS_MAX};
+use crate::repeats::{Findings, RepeatId, ResentTopics, SearchRequest};
 use crate::router::DecodedBatch;
-use crate::search::{DoubtId, Findings, ResentTopics, SearchRequest};
+use crate::separation::session::search::{Candidate, Search};
+use crate::separation::session::{PendingRepeats, TOPICS_MAX};
 
 /// The approximate size of one read for a pass, and for a single frame.
 const PASS_READ_BYTES: usize = 256 << 10;
@@ -32,14 +32,21 @@ const READ_AT_ONCE: usize = 256;
 /// The delay after the log could not be read.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Requests a search for the open doubts of a session. It gives `None` if the log cannot be read.
-pub(crate) fn request(hub: &Arc<Hub>, session: u64, owed: &Owed) -> Boxed<Option<Findings>> {
+/// Requests a search for the open pending repeats of a session. It gives `None` if the log cannot
+/// be read.
+pub(crate) fn request(
+    hub: &Arc<Hub>,
+    session: u64,
+    repeats: &PendingRepeats,
+) -> Boxed<Option<Findings>> {
     let (answer, findings) = bounded(1);
-    let doubts = owed.open().map(|(topic, doubt)| (topic, doubt.clone()));
+    let pending = repeats
+        .open()
+        .map(|(topic, repeat)| (topic, repeat.clone()));
     let request = SearchRequest {
         session,
-        doubts: doubts.collect(),
-        resent: (owed.unread_resent()).map(|(resent, from)| (resent.clone(), from)),
+        pending: pending.collect(),
+        resent: (repeats.unread_resent()).map(|(resent, from)| (resent.clone(), from)),
         answer,
     };
     let mut waiting = lock(&hub.searches);
@@ -72,15 +79,15 @@ async fn serve(hub: Arc<Hub>) {
     }
 }
 
-/// Takes the oldest requests, with about as many doubts as one session can have.
+/// Takes the oldest requests, with about as many pending repeats as one session can have.
 fn take_requests(hub: &Hub) -> Option<Vec<SearchRequest>> {
     let mut waiting = lock(&hub.searches);
     waiting.requests.retain(|it| !it.answer.is_closed());
     waiting.is_searching = !waiting.requests.is_empty();
-    let mut doubts = 0;
+    let mut pending = 0;
     let fits = |request: &mut SearchRequest| {
-        let has_room = doubts < TOPICS_MAX;
-        doubts += request.doubts.len();
+        let has_room = pending < TOPICS_MAX;
+        pending += request.pending.len();
         has_room
     };
     let requests: Vec<_> = waiting.requests.extract_if(.., fits).collect();
@@ -112,12 +119,12 @@ impl<'h> Pass<'h> {
         let mut add_span = |frames, until_ms| spans.push(Span { frames, until_ms });
         let mut count = 0;
         for (number, request) in requests.iter_mut().enumerate() {
-            for (topic, doubt) in std::mem::take(&mut request.doubts) {
-                add_span(doubt.frames.clone(), i64::MAX);
+            for (topic, repeat) in std::mem::take(&mut request.pending) {
+                add_span(repeat.frames.clone(), i64::MAX);
                 let of_topic = searches
                     .entry(topic)
                     .or_insert_with(|| Vec::with_capacity(1));
-                of_topic.push((number, Search::new(topic, doubt)));
+                of_topic.push((number, Search::new(topic, repeat)));
                 count += 1;
             }
             if let Some((messages, from)) = request.resent.take() {
@@ -185,6 +192,7 @@ impl<'h> Pass<'h> {
         let hub = self.hub;
         let has_resent = self.prepare_resent(frame, logged_ms);
         let late_proposal = frame.late.map(|late| late.proposal);
+        let recency = Recency::of_frame(frame, &hub.site.set_back());
         let mut count = 0;
         for_each_message(hub, frame, own_proposal, |position, record| {
             count += 1;
@@ -194,12 +202,12 @@ impl<'h> Pass<'h> {
                 let message = Candidate {
                     position,
                     payload: Digest::of(record.payload()),
-                    gateway: frame.gateway,
+                    qos: record.qos(),
+                    is_retained: record.is_retained(),
+                    recency,
                     proposal: u64::from(is_early) * late_proposal.unwrap_or(own_proposal),
                     was_spooled_here: record.proposal > 0,
-                    was_live: record.was_live,
                     logged_ms,
-                    late_ms: frame.late.map(|late| late.accepted_ms),
                 };
                 for (request, search) in searches {
                     let only = Some(self.requests[*request].session);
@@ -256,8 +264,8 @@ impl<'h> Pass<'h> {
         let mut all: Vec<Findings> = self.requests.iter().map(|_| Findings::default()).collect();
         for (topic, searches) in self.searches {
             for (request, search) in searches {
-                let number = search.doubt().number;
-                (all[request].doubts).push((DoubtId { topic, number }, search.owed()));
+                let number = search.repeat().number;
+                (all[request].pending).push((RepeatId { topic, number }, search.owed()));
             }
         }
         for (request, mut findings) in self.requests.into_iter().zip(all) {
@@ -291,8 +299,8 @@ fn for_each_message(
 pub(crate) async fn read(
     hub: Arc<Hub>,
     session: u64,
-    mut wanted: HashMap<LogPosition, DoubtId>,
-) -> Result<Vec<(DoubtId, Delivery)>, FrameReadError> {
+    mut wanted: HashMap<LogPosition, RepeatId>,
+) -> Result<Vec<(RepeatId, Delivery)>, FrameReadError> {
     let mut found = Vec::new();
     let Some(index) = wanted.keys().next().map(|position| position.frame) else {
         return Ok(found);
@@ -307,9 +315,9 @@ pub(crate) async fn read(
             Err(error) => return Err(error),
         };
         for_each_message(&hub, &frame, frames.own_proposal(), |position, record| {
-            if let Some(doubt) = wanted.remove(&position) {
+            if let Some(repeat) = wanted.remove(&position) {
                 let delivery = hub.subscriptions.repeat_for(session, position, record);
-                found.extend(delivery.map(|delivery| (doubt, delivery)));
+                found.extend(delivery.map(|delivery| (repeat, delivery)));
             }
         });
     }

@@ -42,7 +42,7 @@ pub(crate) fn join(
     let access = protocol.session().access.clone();
     if group.attach(mailbox, subscription, access, protocol.window()) {
         // In a site, the group has to be claimed first.
-        if !hub.sessions.are_shared() {
+        if !hub.site.is_founded() {
             hub.sessions.attach(&group.mailbox, None);
         }
         let work = distribute(hub.clone(), group);
@@ -97,7 +97,7 @@ async fn review_unreadable(hub: &Hub, group: &Group) {
         until(|_| group.has_unreadable()).await;
         base::within(REVIEW_INTERVAL, until(|_| group.stall() == (true, true))).await;
         Box::pin(review(hub, group)).await;
-        if hub.sessions.are_shared() && !group.has_reader() {
+        if hub.site.is_founded() && !group.has_reader() {
             // Another gateway may have a member that can use them.
             group.lose();
         }

@@ -106,7 +106,8 @@ impl PendingConnection<Stream> {
     async fn read_head(&mut self) -> Option<Result<Request, Refusal>> {
         let is_certified = self.peer.identity.is_some();
         loop {
-            let count = read_some(&mut self.stream, &mut self.received).await.ok();
+            let read = read_some(&mut self.stream, &mut self.received);
+            let count = door::stall::noting(&mut self.unread, read).await.ok();
             count.filter(|count| *count > 0)?;
             let origins = &self.listener.settings().read_origins;
             if let Some(parsed) = request::parse(&self.received, is_certified, origins).transpose()

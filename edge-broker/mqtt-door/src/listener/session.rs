@@ -123,7 +123,7 @@ impl<S: Transport> PendingConnection<S> {
         // overwritten the client's status while this one was cut off.
         let has_status = connect.will.as_ref().is_some_and(|it| it.publish.retain);
         let is_unknown = connect.client_id.is_empty() && expiry_s == 0 && !has_status;
-        if !hub.sessions.are_shared() || is_unknown {
+        if !hub.site.is_founded() || is_unknown {
             return Ok(None);
         }
         let locked = hub.sessions.claims.lock(client_id).await;

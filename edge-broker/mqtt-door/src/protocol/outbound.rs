@@ -8,8 +8,8 @@ use super::{Protocol, Step};
 use crate::codec::packet::{QoS, Reason, Reply};
 use crate::codec::{Alias, Delivered, encode_publish, encode_publish_head, publish_bytes};
 use crate::message::Delivery;
-use crate::position::owed::Owed;
 use crate::protocol::Sending;
+use crate::separation::session::PendingRepeats;
 
 /// The packet exceeds the client's maximum size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,17 +210,17 @@ impl Protocol {
         let unacknowledged = self.session.cursor().map(|at| at.frame);
         unacknowledged
             .into_iter()
-            .chain(self.session.owed_from())
+            .chain(self.session.repeats_from())
             .min()
     }
 
-    /// The session's doubts, which exist from now on.
-    pub(crate) fn owed(&mut self) -> &mut Owed {
-        self.session.owed.get_or_insert_default()
+    /// The session's pending repeats, which exist from now on.
+    pub(crate) fn repeats(&mut self) -> &mut PendingRepeats {
+        self.session.repeats.get_or_insert_default()
     }
 
-    pub(crate) fn forget_owed(&mut self) {
-        self.session.owed = None;
+    pub(crate) fn forget_repeats(&mut self) {
+        self.session.repeats = None;
     }
 
     /// Records that the session has reached the dispatcher, and that its messages in the frames

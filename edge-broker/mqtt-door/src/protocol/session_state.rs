@@ -36,7 +36,7 @@ pub(crate) use self::outbox::{Outbox, Receipt, Sending};
 pub(crate) use self::retained::{RetainedRest, WantedRetained};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter, Will};
 use crate::message::Message;
-use crate::position::owed::Owed;
+use crate::separation::session::PendingRepeats;
 
 /// A subscription as it was granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,7 +123,7 @@ pub(crate) struct Session {
     /// Messages on their way to the client.
     pub(crate) outbox: Outbox,
     /// The topics on which the client may be owed the newest message.
-    pub(crate) owed: Option<Box<Owed>>,
+    pub(crate) repeats: Option<Box<PendingRepeats>>,
     /// The subscriptions whose retained messages have not all been delivered. Only persistent
     /// sessions track this.
     pub(crate) wants_retained: Vec<WantedRetained>,
@@ -148,9 +148,9 @@ impl Session {
     /// Records that a connection in a site has claimed the session. Until the log has confirmed the
     /// claim, the session's packet ids may be out of date, so the leader alone decides which QoS 2
     /// messages are duplicates.
-    pub(crate) fn handle_claimed(&mut self, has_epochs: bool, is_confirmed: bool) {
-        let is_on_hold = has_epochs && !is_confirmed && self.was_persistent();
-        self.is_fenced = has_epochs;
+    pub(crate) fn handle_claimed(&mut self, is_confirmed: bool) {
+        let is_on_hold = !is_confirmed && self.was_persistent();
+        self.is_fenced = true;
         self.outbox.set_on_hold(is_on_hold);
         if is_on_hold {
             self.marks.clear();
@@ -347,15 +347,19 @@ impl Session {
 
     /// The oldest frame that holds the position because the client may be owed a message.
     #[inline]
-    pub(crate) fn owed_from(&self) -> Option<u64> {
-        self.owed.as_deref().and_then(Owed::first_frame)
+    pub(crate) fn repeats_from(&self) -> Option<u64> {
+        self.repeats
+            .as_deref()
+            .and_then(PendingRepeats::first_frame)
     }
 
     /// Parks the session after its connection has ended. Messages in flight are sent again on the
     /// next one.
     pub(crate) fn park(&mut self) {
         self.outbox.park();
-        self.owed.iter_mut().for_each(|it| it.handle_disconnect());
+        self.repeats
+            .iter_mut()
+            .for_each(|it| it.handle_disconnect());
         self.taken_from = None;
         self.shrink();
         // The client resends its PUBREL, whether or not the release was stored.

@@ -18,7 +18,7 @@ use crate::subscription::mailbox::PauseEnd;
 pub(crate) fn applies(hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
     if publish.qos == QoS::AtMostOnce {
         let clears = publish.retain && publish.payload.is_empty();
-        return !clears || is_retained_in_memory(hub, publish) && !hub.sessions.are_shared();
+        return !clears || is_retained_in_memory(hub, publish) && !hub.site.is_founded();
     }
     if hub.monitor.should_log(client_id, "store_qos0") {
         let (client, topic) = (name(client_id), name(&publish.topic));

@@ -164,7 +164,7 @@ impl Retained {
             index.forget_next_expiry();
         }
         self.charge(&index);
-        let knows_newest = index.missing.is_empty() && self.site.members().list.len() < 2;
+        let knows_newest = index.missing.is_empty() && !self.site.has_peers();
         if !topics.is_empty() && knows_newest && self.site.clock_trust(now_ms) == ClockTrust::Right
         {
             self.clear_on_disk(&log, &topics, now_ms);

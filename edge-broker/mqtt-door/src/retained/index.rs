@@ -18,69 +18,23 @@ mod changes;
 mod in_memory;
 mod search;
 mod spooled;
-mod stamp;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use edge_site::TopicId;
 use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::state::RetainedBy;
+use edge_site::{RecordDate, Stamp, TopicId};
 
 pub(crate) use self::in_memory::Allowance;
 use self::in_memory::InMemory;
-use self::spooled::Spooled;
-pub(crate) use self::stamp::Stamp;
-use crate::digest::Digest;
+use crate::codec::packet::QoS;
 use crate::message::Message;
 use crate::order::AppendNumber;
-
-/// A moment in the order in which retained messages become visible.
-///
-/// A subscription gets a message as a retained one if it was visible by the subscription's moment,
-/// else live.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment {
-    /// The last frame that was committed by then.
-    pub(crate) frame: u64,
-    /// The number of QoS 0 messages and spooled proposals that had become visible by then.
-    live: u64,
-}
-
-impl Moment {
-    /// Right after a frame.
-    pub(crate) const fn after(frame: u64) -> Moment {
-        Moment { frame, live: 0 }
-    }
-
-    /// Right before the frame that follows this one.
-    pub(crate) const fn before_next(frame: u64) -> Moment {
-        Moment {
-            frame,
-            live: u64::MAX,
-        }
-    }
-
-    /// This moment, moved to another frame.
-    pub(crate) const fn at_frame(self, frame: u64) -> Moment {
-        Moment { frame, ..self }
-    }
-
-    /// Whether a message that became visible at `since` counts as retained for a subscription that
-    /// starts at this moment. A start can be moved to an earlier frame, but QoS 0 messages from the
-    /// meantime cannot be replayed, so they still count as retained.
-    pub(crate) fn includes(self, since: Moment) -> bool {
-        since <= self || (self.live < u64::MAX && (1..=self.live).contains(&since.live))
-    }
-
-    /// After everything.
-    pub(crate) const MAX: Moment = Moment {
-        frame: u64::MAX,
-        live: u64::MAX,
-    };
-}
+use crate::position::moment::Moment;
+use crate::separation::topic::{Corrections, Spooled};
 
 /// The retained message of each MQTT topic, by location.
 #[derive(Default)]
@@ -94,9 +48,7 @@ pub(crate) struct RetainedIndex {
     in_memory: BTreeMap<Box<[u8]>, InMemory>,
     /// The memory of those values.
     pub(super) in_memory_bytes: usize,
-    /// The topics whose subscribers here may have ended on a message that the leader has discarded,
-    /// each with that message's payload. They are taken once a second.
-    discarded: BTreeMap<Box<[u8]>, Digest>,
+    pub(crate) corrections: Corrections,
     /// Memory of the entries.
     pub(super) bytes: usize,
     /// No message expires before this time. `None` means that no message has an expiry.
@@ -118,12 +70,12 @@ pub(crate) struct RetainedIndex {
     awaiting: Vec<RetainedBy>,
     /// Whether cleared topics are remembered, because other gateways may have older messages in
     /// their spools.
-    pub(super) keeps_cleared: bool,
+    pub(crate) keeps_cleared: bool,
     /// Whether any entry may exist only to record that its topic was cleared.
     has_cleared: bool,
     /// Topics whose last record has an older stamp than their current message. Compaction would
     /// remove the current message.
-    pub(super) superseded: BTreeSet<Box<[u8]>>,
+    pub(crate) superseded: BTreeSet<Box<[u8]>>,
     /// The presence messages that were added or replaced and have not been taken yet, by topic.
     pub(super) presence: HashMap<Bytes, PresenceRecord>,
 }
@@ -174,6 +126,7 @@ struct Ahead {
     since: Moment,
     message: Arc<Message>,
     append: AppendNumber,
+    stamp: Stamp,
 }
 
 /// A record of `_retained`.
@@ -182,24 +135,28 @@ pub(crate) struct Found {
     pub(crate) topic: Bytes,
     pub(crate) offset: i64,
     pub(crate) is_message: bool,
-    /// The message was published at QoS 0.
-    pub(crate) was_live: bool,
-    pub(crate) is_exactly_once: bool,
+    pub(crate) qos: QoS,
     pub(crate) stored_ms: i64,
     pub(crate) expiry_s: Option<u32>,
     /// The client id of the publisher. It is empty if the record clears its topic.
     pub(crate) sender: Bytes,
     pub(crate) payload: Bytes,
     pub(crate) payload_bytes: u32,
-    pub(crate) stamp: Stamp,
-    /// When its gateway accepted it, if its frame is late.
-    pub(crate) late_ms: Option<i64>,
+    pub(crate) date: RecordDate,
     pub(crate) presence: Option<Box<PresenceRecord>>,
     /// The mark of a will, or empty for any other message.
     pub(crate) will_mark: Bytes,
     pub(crate) is_repeated_birth: bool,
     /// Whether the index has turned out to have a newer message of the topic.
     pub(crate) is_superseded: bool,
+}
+
+impl Found {
+    /// Whether it was published at QoS 0, so that the subscribers at its gateway have had it at
+    /// once.
+    fn was_live(&self) -> bool {
+        self.qos == QoS::AtMostOnce
+    }
 }
 
 /// The position of a retained message.
@@ -290,7 +247,7 @@ impl RetainedIndex {
     }
 
     /// The offset of a topic's newest record, whether that is a message, and its stamp.
-    pub(super) fn newest(&self, topic: &[u8]) -> Option<(i64, bool, Stamp)> {
+    pub(crate) fn newest(&self, topic: &[u8]) -> Option<(i64, bool, Stamp)> {
         let logged = self.entries.get(topic)?.logged.as_ref()?;
         Some((logged.offset, logged.is_message, logged.stamp()))
     }
@@ -416,24 +373,18 @@ impl RetainedIndex {
         }
     }
 
-    /// Whether a record replaces its topic's current one. Adds the topic to `superseded` if the
-    /// record with the higher offset has the older stamp.
+    /// Whether a record replaces its topic's current one. Keeps `superseded` up to date.
     fn replaces(&mut self, found: &Found) -> bool {
         let Some((offset, _, stamp)) = self.newest(&found.topic) else {
             return true;
         };
-        let is_later = found.offset > offset;
-        let is_superseded = match is_later {
-            true => found.stamp.is_late_for(stamp, found.late_ms),
-            false => stamp.is_older_than(found.stamp),
-        };
-        // A gateway that starts has only the stamps. If these mislead, the leader writes a copy.
-        if is_superseded || is_later && found.stamp.is_older_than(stamp) {
+        let verdict = found.date.judge(stamp, found.offset > offset);
+        if verdict.needs_copy {
             self.superseded.insert(found.topic[..].into());
-        } else if is_later {
+        } else if verdict.replaces {
             self.superseded.remove(&found.topic[..]);
         }
-        is_later != is_superseded
+        verdict.replaces
     }
 
     /// Applies a record of `_retained` that was committed with this frame. Returns false if its
@@ -479,11 +430,6 @@ impl RetainedIndex {
         self.in_flight.push_back((topic, append));
     }
 
-    #[cfg(test)]
-    pub(crate) fn is_expecting(&self) -> bool {
-        !self.in_flight.is_empty()
-    }
-
     /// Forgets the publishes in flight that have been applied, refused or abandoned.
     fn drop_settled(&mut self) {
         let last = self.append;
@@ -506,14 +452,17 @@ impl RetainedIndex {
         committed: u64,
         message: &Arc<Message>,
         append: AppendNumber,
+        stamp: Stamp,
     ) -> Moment {
         let since = self.next_moment(committed);
+        self.corrections.handle_newest(&message.publish.topic);
         // If the message was held back for long, its record may already have been applied.
         if !append.is_up_to(self.append) {
             self.entry(&message.publish.topic).ahead = Some(Box::new(Ahead {
                 since,
                 message: message.clone(),
                 append,
+                stamp,
             }));
         }
         since
@@ -599,8 +548,8 @@ impl Entry {
     fn next_logged(&self, found: &Found, frame: u64, last: u64) -> Logged {
         let current = self.logged.as_ref();
         // A QoS 0 message or a copy keeps the moment at which it first became visible.
-        let ahead = self.ahead(last).filter(|_| found.was_live);
-        let original = current.filter(|current| found.stamp.is_copy_of(current.stamp()));
+        let ahead = self.ahead(last).filter(|_| found.was_live());
+        let original = current.filter(|current| found.date.is_copy_of(current.stamp()));
         let since = original.map(|one| one.since).or(ahead.map(|one| one.since));
         Logged {
             offset: found.offset,
@@ -611,13 +560,14 @@ impl Entry {
             payload_bytes: found.payload_bytes,
             is_message: found.is_message,
             is_presence: found.presence.is_some(),
-            site_ms: found
-                .stamp
-                .site_ms
-                .max(found.late_ms.unwrap_or(0))
-                .max(current.map_or(0, |one| one.site_ms)),
-            gateway: found.stamp.gateway,
+            // The stamp of a copy has to be later than those of all records before it.
+            site_ms: (found.date.site_ms()).max(current.map_or(0, |one| one.site_ms)),
+            gateway: found.date.stamp.gateway,
         }
+    }
+
+    fn stamp(&self) -> Stamp {
+        self.logged.as_ref().map(Logged::stamp).unwrap_or_default()
     }
 
     /// The message at QoS 0 that has no record among appends up to `last`.
@@ -633,8 +583,10 @@ impl Entry {
             let is_retained = !clears && moment.includes(ahead.since);
             return is_retained.then(|| Source::Memory(ahead.message.clone()));
         }
-        if let Some(spooled) = spooled.filter(|one| one.is_newer_than(self.logged.as_ref())) {
-            return spooled.source(moment);
+        if let Some(spooled) = spooled.filter(|one| one.is_newer_than(self.stamp())) {
+            return spooled
+                .is_retained_at(moment)
+                .then_some(Source::Spooled(spooled.proposal));
         }
         let logged = self.logged.as_ref()?;
         let is_retained = logged.is_message && moment.includes(logged.since);

@@ -10,16 +10,16 @@
 //! that the client does not resend it for ever.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use edge_site::headers::PRESENCE;
 use edge_site::{
-    AckLevel, Appended, LossCause, RecordParts, Refused, RefusedRecord, Topic, TopicId,
+    AckLevel, Appended, LossCause, RecordParts, Refused, RefusedRecord, Stamp, Topic, TopicId,
     record_bytes,
 };
 
 use super::Retained;
-use super::index::Stamp;
 use crate::codec::packet::Publish;
 use crate::message::{AsRecord, Message, STAMP, name};
 
@@ -79,6 +79,13 @@ impl<'a> RetainedRecord<'a> {
         RetainedRecord { will_mark, ..self }
     }
 
+    /// Dates the record back by the length of a stall.
+    pub(crate) fn backdate(&mut self, retained: &Retained, age: Duration) {
+        let site_ms = retained.site_ms() - age.as_millis() as i64;
+        let stamp = Stamp::new(site_ms.max(1), retained.site.store_id());
+        self.stamp = self.stamp.as_ref().map(|_| stamp.to_string());
+    }
+
     /// The record's size in a batch of its own.
     pub(crate) fn bytes(&self) -> usize {
         record_bytes(self.parts().bytes())
@@ -126,7 +133,7 @@ impl Retained {
         RetainedRecord {
             record: self.unstamped(topic, &message.publish, &message.client_id),
             presence_mark: None,
-            will_mark: None,
+            will_mark: stamp.map(|_| Stamp::WRITTEN_LATE),
             stamp: stamp.map(|stamp| stamp.to_string()),
         }
     }

@@ -107,7 +107,10 @@ async fn read_missing<R: Future<Output = Result<Piece, ReadError>>>(
 }
 
 fn apply(index: &Mutex<RetainedIndex>, batches: &[RecordBatch], end: i64) {
-    let found: Vec<_> = batches.iter().flat_map(decode_records).collect();
+    let found: Vec<_> = batches
+        .iter()
+        .flat_map(|it| decode_records(it, None))
+        .collect();
     let mut index = lock(index);
     // The dispatcher applies the records from `end` on.
     for found in found.iter().filter(|found| found.offset < end) {

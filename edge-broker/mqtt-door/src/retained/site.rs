@@ -1,21 +1,13 @@
-//! Retained messages in a site of several gateways, where the newest one of a topic need not be the
-//! last in the log.
-//!
-//! ```text
-//! _retained   closed, at 12:05 │ open, at 12:00, from a spool │ closed, at 12:05, by the leader
-//! retained    closed           │ closed                       │ closed
-//! ```
-//! Compaction keeps the last record of a topic, so the leader writes the newest message again.
+//! Stamps retained messages in a site, and writes the copies that `separation::topic` asks for.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use base::wall_ms;
-use edge_site::{AckLevel, AppendRequest, RecordParts, TopicPartition, Unpacked};
+use edge_site::{AckLevel, AppendRequest, RecordParts, Stamp, TopicPartition, Unpacked};
 
 use super::Retained;
-use super::index::Stamp;
 use crate::message::STAMP;
 
 /// A cleared topic is forgotten once all gateways have been in contact for this long afterwards.
@@ -56,7 +48,7 @@ impl Retained {
         self.site_offset_ms() + self.monitor.now_ms() as i64
     }
 
-    /// The stamp of a message that is published now, if every gateway of a site reads stamps. It
+    /// The stamp of a message that is published now, if there are other gateways. It
     /// is later than the message that this gateway knows for the topic.
     pub(super) fn stamp(&self, topic: &[u8]) -> Option<Stamp> {
         if !self.has_stamps.load(Ordering::Relaxed) {
@@ -64,48 +56,42 @@ impl Retained {
         }
         let newest = self.index().newest(topic);
         let newest_ms = newest.map_or(0, |(.., stamp)| stamp.site_ms);
-        Some(Stamp {
-            site_ms: self.site_ms().max(newest_ms + 1),
-            gateway: self.own_stamp_id(),
-        })
-    }
-
-    /// This gateway's identifier in stamps, which is never 0.
-    fn own_stamp_id(&self) -> u16 {
-        (self.site.store_id() % u64::from(u16::MAX)) as u16 + 1
+        let site_ms = self.site_ms().max(newest_ms + 1);
+        Some(Stamp::new(site_ms, self.site.store_id()))
     }
 
     /// Whether the retained message of a topic has the stamp of another gateway.
     pub(crate) fn is_from_other_gateway(&self, topic: &[u8]) -> bool {
         let stamp = self.index().newest(topic).map(|(.., stamp)| stamp);
-        stamp.is_some_and(|stamp| stamp.site_ms != 0 && stamp.gateway != self.own_stamp_id())
+        stamp
+            .is_some_and(|it| it.site_ms != 0 && it != Stamp::new(it.site_ms, self.site.store_id()))
     }
 
-    /// Fetches the site time, and whether the site uses stamps.
+    /// Fetches the site time, and whether frames have dates.
     pub(super) async fn check_site(&self) {
-        if self.site.members().list.len() < 2 {
+        if !self.site.has_peers() {
             return;
         }
-        let query = self
-            .site
-            .ask(|state| (state.monotonic_time_ms(), state.has_epochs()));
-        let (site_ms, has_stamps) = query.await.unwrap_or_default();
+        let query = (self.site).ask(|it| (it.monotonic_time_ms(), it.dates_frames()));
+        let (site_ms, has_dates) = query.await.unwrap_or_default();
+        self.has_dates.store(has_dates, Ordering::Relaxed);
         self.note_site_time(site_ms);
-        self.has_stamps.store(has_stamps, Ordering::Relaxed);
-        self.index().keeps_cleared = has_stamps;
+        self.has_stamps.store(true, Ordering::Relaxed);
+        self.index().keeps_cleared = true;
     }
 
     /// Runs the upkeep that only a site needs. Never returns.
     pub(super) async fn maintain_in_site(&self) {
         let mut members = self.site.watch_members();
-        while self.site.members().list.len() < 2 && !self.index().has_spooled() {
+        while !self.site.has_peers() && !self.index().has_spooled() {
             members.changed().await;
         }
+        base::reactor::watch_stalls();
         let mut contact_since_ms = self.site_ms();
         loop {
             base::tick::next().await;
             self.check_site().await;
-            if !self.are_all_in_contact() {
+            if !self.site.has_heard_all_within(SILENT_MAX) {
                 contact_since_ms = self.site_ms();
             } else if self.site_ms() >= contact_since_ms + CLEARED_MS {
                 self.index().forget_cleared(contact_since_ms);
@@ -114,12 +100,6 @@ impl Retained {
             self.forget_discarded().await;
             while self.site.lead().is_here && self.rewrite_superseded().await {}
         }
-    }
-
-    fn are_all_in_contact(&self) -> bool {
-        let (members, own) = (self.site.members(), self.site.store_id());
-        let mut ids = members.list.keys();
-        ids.all(|id| *id == own || self.site.silent_for(*id) < SILENT_MAX)
     }
 
     /// Rewrites some of the messages that are followed in the log by an older one. Returns whether
@@ -152,14 +132,10 @@ impl Retained {
             self.index().superseded.remove(topic);
             return;
         };
-        let stamp = Stamp {
-            gateway: 0,
-            ..stamp
-        }
-        .to_string();
+        let stamp = stamp.for_copy().to_string();
         let stamp = [(STAMP, Some(stamp.as_bytes()))];
         if !is_message {
-            let parts = parts(topic, None, stamp.into_iter());
+            let parts = RecordParts::keyed(topic, None, stamp.into_iter());
             return request.items.push(partition, wall_ms(), parts);
         }
         let batches = self.read(offset, 1).await.unwrap_or_default();
@@ -167,17 +143,9 @@ impl Retained {
         for (_, record) in Unpacked::new(batch, offset).records().take(1) {
             if let Some(record) = record.ok().filter(|record| record.offset == offset) {
                 let headers = record.headers().filter(|(name, _)| *name != STAMP);
-                let parts = parts(topic, record.value, headers.chain(stamp));
+                let parts = RecordParts::keyed(topic, record.value, headers.chain(stamp));
                 request.items.push(partition, record.timestamp_ms, parts);
             }
         }
-    }
-}
-
-fn parts<'a, H>(topic: &'a [u8], value: Option<&'a [u8]>, headers: H) -> RecordParts<'a, H> {
-    RecordParts {
-        key: Some(topic),
-        value,
-        headers,
     }
 }

@@ -28,18 +28,13 @@ impl Retained {
     pub(crate) fn follow_spool(&self, proposal: &Arc<SpooledProposal>) {
         let found = self
             .batch_in(proposal)
-            .map(decode_records)
+            .map(|batch| decode_records(batch, None))
             .unwrap_or_default();
         let mut index = self.index();
         index.apply_spooled(proposal.number, &found, self.site.committed_index());
         // Under the lock, so that a new subscription gets each message either live or retained.
         self.spool.add(proposal.clone());
         self.charge(&index);
-    }
-
-    /// Whether subscribers here have had a newer message of the topic at QoS 0 than the log has.
-    pub(crate) fn is_replaced_at_qos_0(&self, topic: &[u8]) -> bool {
-        self.spool.is_ahead() && self.index().is_replaced_at_qos_0(topic)
     }
 
     /// The current moment, and the last proposal whose messages are visible.

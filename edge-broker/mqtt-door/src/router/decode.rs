@@ -46,6 +46,7 @@ impl<'b> DecodedBatch<'b> {
                 gateway: frame.gateway,
                 proposal: late.proposal,
                 seen: late.seen,
+                is_after_separation: late.is_after_separation(),
                 is_spoolable: false,
             }),
         }

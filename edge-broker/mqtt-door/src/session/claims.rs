@@ -14,8 +14,8 @@ use std::sync::{Arc, Mutex};
 
 use base::lock;
 use bytes::Bytes;
-use edge_site::Change;
 use edge_site::state::ClientChange;
+use edge_site::{Change, Site};
 use smol::channel::{Receiver, Sender, bounded};
 
 use super::replica::OpenClaim;
@@ -31,8 +31,8 @@ pub(crate) struct Claims {
     locked: Mutex<HashMap<Bytes, Arc<base::Signal>>>,
     /// Whether the log has everything that this gateway submitted before it restarted.
     is_in_sync: AtomicBool,
-    /// Whether the site is known to have epochs.
-    pub(super) has_epochs: AtomicBool,
+    /// Whether a session has come without its client, and may have brought a delayed will.
+    pub(crate) has_abandoned: AtomicBool,
     /// When the site was last seen with a leader. Initially this is the gateway's start time.
     pub(super) leader_seen_ms: AtomicU64,
 }
@@ -58,7 +58,7 @@ impl Claims {
             wakeup: bounded(1),
             locked: Mutex::default(),
             is_in_sync: AtomicBool::new(is_in_sync),
-            has_epochs: AtomicBool::new(false),
+            has_abandoned: AtomicBool::new(false),
             leader_seen_ms: AtomicU64::new(0),
         }
     }
@@ -160,30 +160,12 @@ impl Claims {
     pub(super) fn are_settled(&self) -> bool {
         self.is_in_sync() && lock(&self.unchecked).is_empty()
     }
+}
 
-    /// Whether the leader checks the epochs of records.
-    pub(crate) fn has_epochs(&self) -> bool {
-        self.has_epochs.load(Ordering::Relaxed)
-    }
-
-    /// Records that the leader checks the epochs of records from now on.
-    pub(crate) fn note_epochs(&self) {
-        self.has_epochs.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns the change that makes the leader discard record `item` if the client has moved to
-    /// another gateway. With `unless_away`, that happens only while the client is connected there.
-    pub(crate) fn fence(
-        &self,
-        item: usize,
-        client_id: &Bytes,
-        unless_away: bool,
-    ) -> Option<Change> {
-        let (client, fence) = (
-            super::string(client_id),
-            ClientChange::Fence { unless_away },
-        );
-        self.has_epochs()
-            .then(|| Change::client(Some(item), &client, fence))
-    }
+/// In a site, returns the change that makes the leader discard record `item` if the client has
+/// moved to another gateway. With `unless_away`, that happens only while the client is connected
+/// there.
+pub(crate) fn fence(site: &Site, item: usize, client: &Bytes, unless_away: bool) -> Option<Change> {
+    let fence = ClientChange::Fence { unless_away };
+    (site.is_founded()).then(|| Change::client(Some(item), &super::string(client), fence))
 }

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use base::lock;
 use bytes::Bytes;
 use edge_site::state::{ClientChange, DeliveryChange, SpoolReceipt, SpooledWills};
-use edge_site::{AckLevel, AppendRequest, Change};
+use edge_site::{AppendRequest, Change};
 
 use super::{SessionStore, string};
 use crate::spool::Spool;
@@ -19,9 +19,9 @@ use crate::subscription::shared::filter_of;
 
 /// How far the copies of the sessions have followed the log.
 #[derive(Default)]
-pub(super) struct Strays {
+pub(super) struct Followed {
     /// The last frame with news that they all have.
-    followed: smol::lock::Mutex<u64>,
+    frame: smol::lock::Mutex<u64>,
     /// A copy that was loaded while news came may lack them.
     pub(super) has_new_copy: AtomicBool,
 }
@@ -70,8 +70,7 @@ impl SessionStore {
         });
         let client = string(client_id);
         // An append reaches the spool at once. A note also gets past a disk that takes nothing now.
-        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
-        request.changes = vec![Change::client(None, &client, change.clone())];
+        let request = AppendRequest::changes([Change::client(None, &client, change.clone())]);
         if !self.site.has_space() || self.site.try_append(request).is_err() {
             self.site.note_client(&client, change);
         }
@@ -126,20 +125,20 @@ impl SessionStore {
 
     /// Brings the receipts and the resent frames that the log has into the copies of the sessions.
     /// Runs once a second, and before each late frame.
-    pub(crate) async fn follow_strays(&self) {
-        if self.site.members().list.len() < 2 {
+    pub(crate) async fn follow_early_deliveries(&self) {
+        if !self.site.has_peers() {
             return;
         }
-        let mut followed = self.strays.followed.lock().await;
-        let has_new_copy = self.strays.has_new_copy.swap(false, Ordering::Relaxed);
+        let mut followed = self.followed.frame.lock().await;
+        let has_new_copy = self.followed.has_new_copy.swap(false, Ordering::Relaxed);
         let known = if has_new_copy { 0 } else { *followed };
         let news = self.site.ask(move |state| {
-            let (last, mut found) = (state.clients.last_stray(), Vec::new());
+            let (last, mut found) = (state.clients.last_early_delivery(), Vec::new());
             if last > known {
                 let all = state.clients.iter();
                 let all = all.filter_map(|(client, it)| Some((client, it.deliveries.as_ref()?)));
-                let strays = all.filter(|(_, it)| !it.receipts.is_empty() || it.resent.is_some());
-                found.extend(strays.map(|(client, it)| (client.to_owned(), it.clone())));
+                let early = all.filter(|(_, it)| !it.receipts.is_empty() || it.resent.is_some());
+                found.extend(early.map(|(client, it)| (client.to_owned(), it.clone())));
             }
             (last, found)
         });
@@ -155,7 +154,11 @@ impl SessionStore {
                 } else {
                     self.subscriptions.dispatching() + 1
                 };
-                mailbox.follow_strays(&stored, own, next_frame.max(mailbox.floor.position()));
+                mailbox.follow_early_deliveries(
+                    &stored,
+                    own,
+                    next_frame.max(mailbox.floor.position()),
+                );
             }
         }
     }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use base::lock;
 use bytes::Bytes;
 use edge_site::state::{Acknowledged, ClientChange, ClientSession};
-use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket};
+use edge_site::{AppendRequest, Change, Refused, Ticket};
 use smol::channel::bounded;
 
 use super::{Basis, Logged, SessionEntry, SessionStore, Taken, View, string};
@@ -24,14 +24,9 @@ pub(crate) type Fetched = (ClientSession, u64);
 const MOVED_AT_ONCE: usize = 500;
 
 impl SessionStore {
-    /// Whether this gateway belongs to a founded site, so that other gateways may own sessions too.
-    pub(crate) fn are_shared(&self) -> bool {
-        !self.site.members().list.is_empty()
-    }
-
     /// The id under which the log records this gateway as a session's owner.
     pub(super) fn owner_id(&self) -> u64 {
-        match self.are_shared() {
+        match self.site.is_founded() {
             true => self.site.store_id(),
             false => 0,
         }
@@ -49,14 +44,11 @@ impl SessionStore {
         let query = self.site.ask(move |state| View {
             seen: state.applied_index,
             site_ms: state.monotonic_time_ms(),
-            has_epochs: state.has_epochs(),
             logged: Logged::of(state, &client, own),
             ..View::default()
         });
         // The query fails only if the site is stopping.
         let view = query.await.unwrap_or_default();
-        let has_epochs = &self.claims.has_epochs;
-        has_epochs.fetch_or(view.has_epochs, Ordering::Relaxed);
         View {
             basis: lock(&self.known).get(client_id).map(|one| one.basis),
             claim: self.claims.claim_of(client_id),
@@ -152,12 +144,9 @@ impl SessionStore {
         client_changes: Vec<(String, Vec<ClientChange>)>,
         in_log: bool,
     ) -> Result<Ticket, Refused> {
-        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        let in_order = |(client, all): (String, _)| Change::client_in_order(&client, all);
+        let mut request = AppendRequest::changes(client_changes.into_iter().map(in_order));
         request.in_log = in_log;
-        let client_changes = client_changes.into_iter();
-        let changes =
-            client_changes.map(|(client, changes)| Change::client_in_order(&client, changes));
-        request.changes = changes.collect();
         self.site.append(request).await
     }
 
@@ -166,6 +155,19 @@ impl SessionStore {
         let client = string(client_id);
         let epoch = self.site.ask(move |state| state.clients.epoch_of(&client));
         epoch.await.unwrap_or_default().claimed
+    }
+
+    /// Whether a client has connected to another gateway since it was last here. After a long
+    /// silence of this gateway, a session that is elsewhere may only have been adopted.
+    pub(crate) async fn has_moved_on(&self, client_id: &Bytes, is_long_silence: bool) -> bool {
+        let (client, own) = (string(client_id), self.site.store_id());
+        let has_moved = self.site.ask(move |state| {
+            let is_connected =
+                (state.clients.get(&client)).is_some_and(|it| it.away_since.is_none());
+            let gateway = state.clients.gateway_of(&client);
+            gateway.is_some_and(|it| ![0, own].contains(&it)) && (is_connected || !is_long_silence)
+        });
+        has_moved.await.unwrap_or_default()
     }
 
     /// Requests a session from another gateway, and waits for the handover. If the call is
@@ -212,7 +214,7 @@ impl SessionStore {
             ..self.copy_of(client_id, fetched, basis, 0)
         };
         lock(&self.known).insert(client_id.clone(), known);
-        self.strays.has_new_copy.store(true, Ordering::Relaxed);
+        self.followed.has_new_copy.store(true, Ordering::Relaxed);
     }
 
     /// What the client of a session has acknowledged beyond its position.
@@ -268,12 +270,10 @@ impl SessionStore {
             let client_changes = theirs.map(|(client, one)| {
                 let position = one.place.unwrap_or(mark);
                 let mut changes = adoption(gone, position, one.expiry_s, is_group(client));
-                if state.has_epochs() {
-                    // These changes may wait in the spool, so ignore them if the session is claimed
-                    // meanwhile.
-                    let seen = state.applied_index;
-                    changes.insert(0, ClientChange::Unclaimed { seen });
-                }
+                // These changes may wait in the spool, so ignore them if the session is claimed
+                // meanwhile.
+                let seen = state.applied_index;
+                changes.insert(0, ClientChange::Unclaimed { seen });
                 (client.to_owned(), changes)
             });
             client_changes.collect()

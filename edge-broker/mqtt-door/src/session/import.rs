@@ -8,7 +8,7 @@ use std::collections::hash_map::Entry;
 use base::lock;
 use bytes::Bytes;
 use edge_site::state::{ClientChange, ClientSession};
-use edge_site::{AckLevel, AppendRequest, Change, Refused};
+use edge_site::{AppendRequest, Change, Refused};
 
 use super::{Basis, SessionEntry, SessionStore, string};
 use crate::position::mark::Recorded;
@@ -41,12 +41,9 @@ impl SessionStore {
         mut imported: ClientSession,
     ) -> Option<Result<(), Refused>> {
         let mut reservation = self.reserve(client_id)?;
-        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         let client = string(client_id);
         let changes = changes(&imported).into_iter();
-        request.changes = changes
-            .map(|change| Change::client(None, &client, change))
-            .collect();
+        let request = AppendRequest::changes(changes.map(|it| Change::client(None, &client, it)));
         let stored = async { self.site.append(request).await?.await };
         if let Err(refused) = stored.await {
             return Some(Err(refused));

@@ -29,7 +29,7 @@ impl SessionStore {
     /// Looks up the owner of a client id's session. `will_be_persistent` is whether the connecting
     /// client requests a persistent session.
     pub(crate) async fn ownership(&self, client_id: &Bytes, will_be_persistent: bool) -> Ownership {
-        if !will_be_persistent && !self.knows(client_id) && !self.are_shared() {
+        if !will_be_persistent && !self.knows(client_id) && !self.site.is_founded() {
             return Ownership::default();
         }
         let client = string(client_id);

@@ -50,12 +50,10 @@ impl SessionStore {
         let own_id = self.owner_id();
         let overview = self.site.ask(move |state| {
             let groups = (own_id == 0).then(|| groups_of(&state.clients));
-            let mark = state.clients.mark_of(own_id);
-            (groups.unwrap_or_default(), mark, state.has_epochs())
+            (groups.unwrap_or_default(), state.clients.mark_of(own_id))
         });
         // The query fails only if the site is stopping.
-        let (groups, mark, has_epochs) = overview.await.unwrap_or_default();
-        self.claims.has_epochs.store(has_epochs, Ordering::Relaxed);
+        let (groups, mark) = overview.await.unwrap_or_default();
         self.mark.store(mark, Ordering::Relaxed);
         for (filter, (since, position)) in groups {
             let filter = Bytes::copy_from_slice(filter.as_bytes());
@@ -181,7 +179,7 @@ impl SessionStore {
         // exists.
         mailbox.restore(Backlog::default());
         // Only in a site can a session come with a position that is ahead of this gateway's mark.
-        let floor = match self.are_shared() {
+        let floor = match self.site.is_founded() {
             true => persistent.place.unwrap_or(0),
             false => 0,
         };
@@ -189,7 +187,7 @@ impl SessionStore {
         let mut session = Session::new(client_id.clone(), persistent.expiry_s);
         for ended in persistent.deliveries.iter().flat_map(|it| &it.ended) {
             let one = subscription(&ended.filter, &ended.subscribed);
-            mailbox.restore_ended(&one, ended.subscribed.since, ended.until);
+            mailbox.restore_ended(&one, ended);
         }
         for (filter, subscribed) in &persistent.subscriptions {
             let one = subscription(filter, subscribed);
@@ -224,7 +222,7 @@ impl SessionStore {
         }
         mailbox.continue_cursor_at(next_frame);
         if let Some(stored) = &persistent.deliveries {
-            mailbox.load_strays(stored, next_frame);
+            mailbox.load_early_deliveries(stored, next_frame);
         }
         mailbox.prepend_unscanned(first, dispatching);
         self.detach(&mailbox);

@@ -74,13 +74,12 @@ pub(crate) struct View {
     pub(crate) seen: u64,
     /// The site time of that frame.
     pub(crate) site_ms: i64,
-    /// Whether the site tracks session epochs, which it does not while any gateway runs version
-    /// 0.2.
-    pub(crate) has_epochs: bool,
     pub(crate) logged: Option<Logged>,
     /// The basis of the copy in memory, if there is one.
     pub(crate) basis: Option<Basis>,
     pub(crate) claim: Option<OpenClaim>,
+    /// Whether another gateway was just asked for the session.
+    pub(crate) was_asked_for: bool,
 }
 
 impl View {
@@ -124,7 +123,7 @@ impl View {
             return false;
         };
         let is_claimed = match self.claim {
-            Some(OpenClaim::Proposed(seen)) => !self.has_epochs || epoch.claimed > seen,
+            Some(OpenClaim::Proposed(seen)) => epoch.claimed > seen,
             Some(OpenClaim::Refused) => false,
             None => true,
         };
@@ -152,9 +151,9 @@ mod tests {
             ..Logged::default()
         };
         View {
+            was_asked_for: false,
             seen: 20,
             site_ms: 0,
-            has_epochs: true,
             logged: Some(logged),
             basis: Some(basis),
             claim: None,

@@ -90,7 +90,7 @@ impl SessionStore {
         let group = self.new_group(filter, start);
         self.continue_cursor(&group.mailbox, &ClientSession::default());
         lock(&self.groups).insert(filter.clone(), group.clone());
-        if self.are_shared() {
+        if self.site.is_founded() {
             return group;
         }
         self.serve(&group, (start.after, 0), Recorded::from_stored(position));
@@ -165,7 +165,7 @@ impl SessionStore {
     /// Waits until this gateway serves the group. Returns false if no member is connected here any
     /// more.
     pub(crate) async fn claim(&self, group: &Group) -> bool {
-        while self.are_shared() {
+        while self.site.is_founded() {
             // Claim only if a local member may read its messages, or members elsewhere would
             // starve.
             if group.has_reader()
@@ -213,18 +213,9 @@ impl SessionStore {
             return None;
         }
         let name = string(&group.mailbox.client_id);
-        let claim = self.claim_unless_claimed(stored.seen);
+        let claim = claim_unless_claimed(stored.seen);
         self.submit_changes(name, claim).await.ok()?;
         Some(Some(stored.checkpoint))
-    }
-
-    /// The changes that claim a group, unless another gateway has done so after the frame `seen`.
-    fn claim_unless_claimed(&self, seen: u64) -> Vec<ClientChange> {
-        let claim = ClientChange::Kept(u32::MAX);
-        match self.claims.has_epochs() {
-            true => vec![ClientChange::Unclaimed { seen }, claim],
-            false => vec![claim],
-        }
     }
 
     async fn claim_in_log(&self, group: &Group) -> Option<Option<Checkpoint>> {
@@ -280,7 +271,7 @@ impl SessionStore {
 
     /// Releases a group whose distribution has ended here, so that another gateway may continue.
     pub(crate) async fn release_group(&self, group: &Group) {
-        if !self.are_shared() {
+        if !self.site.is_founded() {
             return;
         }
         let floor = group.mailbox.floor.position();
@@ -324,7 +315,7 @@ impl SessionStore {
             let Some(group) = group.filter(|group| group.remove_session(session)) else {
                 continue;
             };
-            if self.are_shared() {
+            if self.site.is_founded() {
                 match cause {
                     Some(cause) => self.note_last_leave(&group, cause),
                     // The session is loaded again, and only this copy of the group has its start.
@@ -341,4 +332,10 @@ impl SessionStore {
             self.site.note_client(&name, ClientChange::Ended);
         }
     }
+}
+
+/// The changes that claim a group, unless another gateway has done so after the frame `seen`.
+fn claim_unless_claimed(seen: u64) -> Vec<ClientChange> {
+    let kept = ClientChange::Kept(u32::MAX);
+    vec![ClientChange::Unclaimed { seen }, kept]
 }

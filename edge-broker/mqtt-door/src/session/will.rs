@@ -7,19 +7,19 @@
 //! Otherwise a device that died in the power cut would stay "online" for ever, because only its
 //! will corrects its retained status. Clients reconnect gradually after a power cut, so they get a
 //! grace period. However late a retained will is, it does not have the last word over a client that
-//! has returned under a new client id (`births`).
+//! has returned under a new client id (`judge`).
 //!
-//! In a site of several gateways, each is responsible for the wills of its own clients, and the
-//! record names that gateway. If it fails, `cluster` fetches its wills from this module.
+//! In a site of several gateways, a will is sent by the one that has its client's session, or else
+//! by the one that its record names. So a stored will moves with its session, in the same frame.
 //!
 //! A will is checked against the rights of its user when it is sent. So the sender in its record is
 //! the client id, a NUL and the [`Identity`] of the client.
 
-mod births;
 mod deferred;
 mod judge;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use base::{lock, wall_ms};
@@ -32,7 +32,7 @@ use edge_site::{
 
 use self::judge::Judge;
 use crate::codec::packet::{Heard, Publish, PublishProperties, Will};
-use crate::message::{AsRecord, MqttRecord, STAMP};
+use crate::message::{AsRecord, MqttRecord, STAMP, string};
 use crate::metrics::Monitor;
 use crate::protocol::{text_bytes, will_bytes};
 use crate::retained::Retained;
@@ -61,16 +61,14 @@ pub(crate) struct Wills {
     pub(crate) judge: Arc<Judge>,
     /// The wall clock at the start.
     started_ms: i64,
-    /// The clients that have a stored will. The will itself is held only if it predates the
-    /// restart.
+    is_started: AtomicBool,
+    /// The clients that have a stored will. The will itself is held only if it was loaded.
     stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
     deferred: Mutex<HashMap<Bytes, deferred::Deferred>>,
-    /// The clients of a failed gateway whose wills are about to be sent, unless they return.
-    awaited: Mutex<HashSet<Bytes>>,
 }
 
-/// A will from before the restart, and the charge for its memory.
-type Loaded = (Will, Held);
+/// A will whose client has not been connected here, when it is due, and the charge for its memory.
+type Loaded = (Will, u64, Held);
 
 /// A will as recorded in the log.
 struct Logged {
@@ -97,15 +95,14 @@ impl Wills {
             claims,
             retained,
             started_ms: wall_ms(),
+            is_started: AtomicBool::new(false),
             stored: Mutex::default(),
             deferred: Mutex::default(),
-            awaited: Mutex::default(),
         }
     }
 
     /// Stores or clears a client's will. Waits for space in the queue, but not for the disk.
     pub(crate) async fn keep(&self, client_id: &Bytes, will: Option<&Will>) {
-        self.take_awaited(client_id);
         let was_stored = match will {
             Some(_) => lock(&self.stored).insert(client_id.clone(), None).is_some(),
             None => lock(&self.stored).remove(client_id).is_some(),
@@ -132,7 +129,7 @@ impl Wills {
         self.push(&mut request, &topic, client_id, will);
         request
             .changes
-            .extend(self.claims.fence(0, client_id, false));
+            .extend(super::fence(&self.site, 0, client_id, false));
         let appended = self.site.append(request).await;
         appended.map(drop).map_err(TopicError::Refused)
     }
@@ -148,7 +145,6 @@ impl Wills {
 
     /// Records that the will of a connected client is stored or being stored.
     pub(crate) fn note_added(&self, client_id: &Bytes) {
-        self.take_awaited(client_id);
         lock(&self.stored).insert(client_id.clone(), None);
     }
 
@@ -187,56 +183,45 @@ impl Wills {
         lock(&self.stored).remove(client_id);
     }
 
-    /// Loads the wills of the clients that were connected when this gateway went down. In a site,
-    /// this is repeated with `is_reload` once the gateway's spool has reached the log.
-    pub(crate) async fn load(&self, is_reload: bool) {
-        let own = self.site.store_id();
-        let others = self.site.ask(move |state| {
-            let all = state.clients.iter();
-            let elsewhere = all.filter(|(_, one)| ![0, own].contains(&one.gateway));
-            let clients = elsewhere.map(|(client, _)| client.as_bytes().to_vec());
-            clients.collect::<HashSet<_>>()
+    /// Loads the wills of the clients that were connected when this gateway went down.
+    pub(crate) async fn load_at_start(&self) {
+        // The start of a stored will is in site time, which no frame has shown yet.
+        let site_ms = self.site.ask(|state| state.monotonic_time_ms()).await;
+        self.retained.note_site_time(site_ms.unwrap_or_default());
+        self.load(GRACE_MS, None).await;
+    }
+
+    /// Loads the wills that this gateway has to send and does not know, also those of a gateway
+    /// that is `gone`. They are due at a time since the start. Returns their number.
+    pub(crate) async fn load(&self, due_ms: u64, gone: Option<u64>) -> usize {
+        let (own, is_alone) = (self.site.store_id(), !self.site.has_peers());
+        let all = self.read().await;
+        let ours = self.site.ask(move |state| {
+            let is_ours = |(client_id, logged): &(Bytes, Logged)| {
+                let gateway = state.clients.gateway_of(&string(client_id));
+                let gateway = gateway.filter(|it| *it != 0).unwrap_or(logged.gateway);
+                is_alone || gateway == own || Some(gateway) == gone
+            };
+            HashMap::<_, _>::from_iter(all.into_iter().filter(is_ours))
         });
-        let others = others.await.unwrap_or_default();
-        let is_alone = self.site.members().list.len() <= 1;
-        if !is_reload {
-            // The start of a stored will is in site time, which no frame has shown yet.
-            let site_ms = self.site.ask(|state| state.monotonic_time_ms()).await;
-            self.retained.note_site_time(site_ms.unwrap_or_default());
-        }
-        let mut ours = self.read().await;
+        let mut ours = ours.await.unwrap_or_default();
+        let (mut stored, now_ms) = (lock(&self.stored), self.monitor.now_ms());
+        let waits = |loaded: &Option<Box<Loaded>>| loaded.as_ref().is_some_and(|it| it.1 > now_ms);
+        stored.retain(|client_id, loaded| !waits(loaded) || ours.contains_key(client_id));
+        // The will of a connection that has ended here may be on its way out of the log.
+        let is_started = self.is_started.swap(true, Ordering::Relaxed);
         ours.retain(|client_id, logged| {
-            (is_alone || logged.gateway == own) && !others.contains(&client_id[..])
+            let is_recent =
+                is_started && logged.gateway == own && logged.stored_ms >= self.started_ms;
+            !stored.contains_key(client_id) && !is_recent
         });
-        let mut stored = lock(&self.stored);
-        stored.retain(|client_id, loaded| loaded.is_none() || ours.contains_key(client_id));
-        ours.retain(|client_id, logged| {
-            !stored.contains_key(client_id) && (!is_reload || logged.stored_ms < self.started_ms)
-        });
+        let count = ours.len();
         for (client_id, Logged { will, .. }) in ours {
             let mut held = Held::of(self.site.memory().kept());
             held.set(size_of::<Loaded>() + text_bytes(&client_id) + will_bytes(&will));
-            stored.insert(client_id, Some(Box::new((will, held))));
+            stored.insert(client_id, Some(Box::new((will, due_ms, held))));
         }
-    }
-
-    /// Returns the wills of a failed gateway's clients. Each must be sent if
-    /// [`Wills::take_awaited`] is true for it.
-    pub(crate) async fn of_gateway(&self, gateway: u64) -> Vec<DueWill> {
-        let mut theirs = self.read().await;
-        theirs.retain(|_, logged| logged.gateway == gateway);
-        lock(&self.awaited).extend(theirs.keys().cloned());
-        theirs.into_iter().map(|(id, it)| (id, it.will)).collect()
-    }
-
-    /// Stops awaiting a client of a failed gateway. False if it has been here meanwhile.
-    pub(crate) fn take_awaited(&self, client_id: &Bytes) -> bool {
-        let mut awaited = lock(&self.awaited);
-        let was_awaited = awaited.remove(client_id);
-        if awaited.is_empty() {
-            awaited.shrink_to_fit();
-        }
-        was_awaited
+        count
     }
 
     fn partition(&self) -> Option<TopicPartition> {
@@ -282,20 +267,16 @@ impl Wills {
         }
     }
 
-    /// Takes a client's will from before the restart, if the client has not reconnected since.
+    /// Takes a client's loaded will, if the client has not connected since.
     pub(crate) fn take_loaded(&self, client_id: &Bytes) -> Option<Will> {
         Some(lock(&self.stored).get_mut(client_id)?.take()?.0)
     }
 
-    /// After the grace period, takes the wills of clients that have not reconnected since the
-    /// restart. A will whose delay may not be over is moved to its session instead.
+    /// Takes the loaded wills that are due. One whose delay may not be over goes to its session.
     pub(crate) fn take_due(&self, sessions: &SessionStore) -> Vec<DueWill> {
-        if self.monitor.now_ms() < GRACE_MS {
-            return Vec::new();
-        }
-        let mut stored = lock(&self.stored);
+        let (mut stored, now_ms) = (lock(&self.stored), self.monitor.now_ms());
         let due = stored.iter_mut().filter_map(|(client_id, loaded)| {
-            let will = sessions.keep_will(client_id, loaded.take()?.0)?;
+            let will = sessions.keep_will(client_id, loaded.take_if(|it| it.1 <= now_ms)?.0)?;
             Some((client_id.clone(), will))
         });
         due.collect()

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use door::filter_matches;
 use edge_site::LogPosition;
-use edge_site::state::ENDED_BYTES_MAX;
+use edge_site::state::{ENDED_BYTES_MAX, EndedFilter};
 
 use super::mailbox::Mailbox;
 use super::{Receiver, Subscriber, Subscriptions, Tree};
@@ -31,6 +31,8 @@ pub(crate) struct Ended {
     subscriber: Subscriber,
     /// The last frame and proposal that it covers.
     until: Since,
+    /// Its last frame, if that is earlier. It then stands for the start of a later subscription.
+    last: Option<u64>,
     /// The number of filters that the session had given up before this one.
     number: u32,
 }
@@ -47,7 +49,8 @@ impl Ended {
 
     /// Whether a message of its filter came while it lasted.
     fn covers(&self, frame: u64, proposal: u64) -> bool {
-        let is_in_time = frame <= self.until.frame || (1..=self.until.proposal).contains(&proposal);
+        let last = self.last.unwrap_or(self.until.frame);
+        let is_in_time = frame <= last || (1..=self.until.proposal).contains(&proposal);
         is_in_time && self.subscriber.is_after_start(frame, proposal)
     }
 }
@@ -105,24 +108,25 @@ impl Mailbox {
     }
 
     fn set_ended(&self, change: impl FnOnce(&mut EndedList)) {
-        let has_ended = self.lock().change_known(|known| {
-            change(&mut known.ended);
-            !known.ended.is_empty()
+        let has_ended = self.lock().change_rare(|rare| {
+            change(&mut rare.ended);
+            !rare.ended.is_empty()
         });
         self.has_ended.store(has_ended, Ordering::Relaxed);
     }
 
-    /// Adds a subscription of a restored session that covered the frames after `since` and ended in
-    /// the frame `until`. The ended ones are restored in their order, and before all others.
-    pub(crate) fn restore_ended(&self, subscription: &Subscription, since: u64, until: u64) {
+    /// Restores an ended subscription. Those are restored in their order, and before all others.
+    pub(crate) fn restore_ended(&self, subscription: &Subscription, stored: &EndedFilter) {
+        let since = stored.subscribed.since;
         let start = (Moment::after(since), 0);
         let ended = Ended {
             filter: subscription.filter.filter.clone(),
             subscriber: Subscriber::new(subscription, start, self.generation_at(since)),
             until: Since {
-                frame: until,
+                frame: stored.until,
                 proposal: 0,
             },
+            last: stored.last,
             number: self.generation.fetch_add(1, Ordering::Relaxed),
         };
         self.set_ended(|all| all.push(ended));
@@ -179,6 +183,7 @@ impl Subscriptions {
                 filter: Bytes::copy_from_slice(filter),
                 subscriber,
                 until,
+                last: None,
                 number: mailbox.generation.fetch_add(1, Ordering::Relaxed),
             });
         }

@@ -25,8 +25,8 @@
 
 mod backpressure;
 mod floor;
-mod known;
 mod metrics;
+mod rare;
 mod spooled;
 mod unread;
 
@@ -41,8 +41,8 @@ use edge_site::{Gauge, LogPosition};
 use self::backpressure::Backpressure;
 pub(crate) use self::backpressure::PauseEnd;
 use self::floor::Floor;
-use self::known::Known;
 use self::metrics::ClientMetrics;
+use self::rare::Rare;
 pub(crate) use self::spooled::{InFlight, Spooled};
 use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
@@ -124,7 +124,7 @@ pub(crate) struct Contents {
     pub(crate) log: LogCursor,
     /// The session's position in the spool. `None` until the spool has a message for it.
     spool: Option<Box<Spooled>>,
-    known: Option<Box<Known>>,
+    rare: Option<Box<Rare>>,
     /// The memory of the backlog and the two parts above, as charged to `all_bytes`.
     backlog_bytes: usize,
     /// The bytes of queued live QoS 0 messages, excluding large ones.
@@ -185,7 +185,7 @@ impl Mailbox {
             queue: VecDeque::new(),
             log: LogCursor::new(),
             spool: None,
-            known: None,
+            rare: None,
             backlog_bytes: 0,
             qos_0_bytes: 0,
             logged_qos_0_bytes: 0,
@@ -655,8 +655,8 @@ impl Contents {
     /// Updates the backlog's charge against the memory budget.
     pub(crate) fn count_backlog(&mut self) {
         let spool = self.spool.as_deref().map_or(0, Spooled::held_bytes);
-        let known = self.known.as_deref().map_or(0, Known::held_bytes);
-        let bytes = self.log.backlog().held_bytes() + spool + known;
+        let rare = self.rare.as_deref().map_or(0, Rare::held_bytes);
+        let bytes = self.log.backlog().held_bytes() + spool + rare;
         self.all_bytes.add(bytes);
         let before = std::mem::replace(&mut self.backlog_bytes, bytes);
         self.all_bytes.sub(before);

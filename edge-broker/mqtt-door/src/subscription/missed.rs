@@ -9,6 +9,7 @@ use super::mailbox::Mailbox;
 use super::recent::{Recent, Start};
 use super::{Subscriber, Subscriptions, Tree};
 use crate::codec::packet::{RetainHandling, SubscribeFilter};
+use crate::message::string;
 use crate::position::spool_cursor::Since;
 use crate::protocol::Subscription;
 use crate::retained::Moment;
@@ -60,7 +61,7 @@ impl Subscriptions {
         (start, retained_at): (Since, u64),
     ) {
         let is_concerned = match subscription.is_new {
-            true => self.site.members().list.len() > 1,
+            true => self.site.has_peers(),
             false => subscription.wants_retained() && self.site.missed_after().is_some(),
         };
         if !is_concerned {
@@ -113,10 +114,14 @@ impl Subscriptions {
         self.tree().recent.unsettled().collect()
     }
 
-    /// Makes these starts final. `missed_by` gives the last missed frame before a moment.
-    pub(crate) fn settle(&self, missed_by: impl Fn(Instant) -> Option<u64>) {
-        let mut tree = self.tree_mut();
-        for one in tree.recent.handle_caught_up(Instant::now(), missed_by) {
+    /// Makes these starts final, and returns each new one with its client and filter. `missed_by`
+    /// gives the last missed frame before a moment.
+    pub(crate) fn settle(
+        &self,
+        missed_by: impl Fn(Instant) -> Option<u64>,
+    ) -> Vec<(String, String, u64)> {
+        let (mut tree, now) = (self.tree_mut(), Instant::now());
+        for one in tree.recent.handle_caught_up(now, missed_by) {
             match one.start {
                 Start::Unchanged => {}
                 Start::After(after) => {
@@ -132,6 +137,10 @@ impl Subscriptions {
                 mailbox.note_stale_retained();
             }
         }
+        let starts = tree.recent.settled_at(now);
+        starts
+            .map(|((client, filter), after)| (string(client), string(filter), after))
+            .collect()
     }
 
     /// Takes the subscriptions of a session whose retained values may be outdated.

@@ -195,6 +195,13 @@ impl RecentSubscriptions {
         unsettled.map(|one| one.made)
     }
 
+    /// The new subscriptions whose starts became final at this moment, each with its start.
+    pub(super) fn settled_at(&self, now: Instant) -> impl Iterator<Item = (&Key, u64)> {
+        let all = self.by_key.iter();
+        let settled = all.filter(move |(_, one)| one.is_new && one.settled == Some(now));
+        settled.map(|(key, one)| (key, one.start.frame))
+    }
+
     /// Makes all starts final. `missed_by` gives the last missed frame that is older than a moment.
     pub(super) fn handle_caught_up(
         &mut self,

@@ -5,6 +5,8 @@
 
 use std::collections::HashMap;
 
+use edge_site::Recency;
+
 use super::deadband::KeyHash;
 
 pub struct Newest {
@@ -45,8 +47,10 @@ impl Newest {
         let Some(newest_ms) = self.timestamps_ms.get(&key).copied().or(written_ms) else {
             return false;
         };
+        // A rule reads no frames, so it dates both readings by their timestamps.
+        let reading = Recency::of_copy(timestamp_ms.saturating_add(behind_ms));
         // A date in the future is from a wrong clock, and proves nothing.
-        newest_ms <= now_ms && timestamp_ms.saturating_add(behind_ms) < newest_ms
+        newest_ms <= now_ms && reading.is_older_than(Recency::of_copy(newest_ms))
     }
 }
 

@@ -2,14 +2,15 @@
 //! committed.
 //!
 //! ```text
-//! admission ─▶ queue ─▶ linger ─▶ uncommitted ─▶ the leader, here or elsewhere ─▶ completion
-//!                                     └─ after a second without the log ─▶ spool
+//! admission ─▶ queue ─▶ linger ─▶ cutting ─▶ uncommitted ─▶ the leader ─▶ completion
+//!                                                └─ after a second without the log ─▶ spool
 //! ```
 //! It works the same whether this gateway leads or not.
 
 mod admission;
 mod clock;
 mod completion;
+mod cutting;
 mod linger;
 mod notes;
 mod provisional;
@@ -28,25 +29,24 @@ use self::linger::Linger;
 pub use self::linger::{Backlog, Gathering};
 use self::notes::Notes;
 use self::provisional::Provisional;
-use self::queue::{AppendQueue, QueuedAppend};
+use self::queue::AppendQueue;
 use self::receipts::Receipts;
 use self::site_time::SiteTime;
 use self::spool::SpoolState;
-use self::uncommitted::{Next, OwnProposal, Uncommitted};
-use super::{Disk, FRAME_BYTES_MAX, Outbox, Replica};
+use self::uncommitted::{Next, Uncommitted};
+use self::withdrawal::Withdrawn;
+use super::{AWAY_MS, Outbox, Replica};
 use crate::model::arrival::Arrival;
 use crate::model::proposal::BOOT_SHIFT;
-use crate::model::{AppendRequest, Applied, Change, Level, Now, Proposal};
+use crate::model::{Applied, Now, Proposal};
 
 /// A proposal that has waited this long is submitted like one from the spool, because newer
 /// messages may have overtaken it. That happens while the disk hangs, and with it the spool.
-const LATE_MS: u64 = 3000;
+const HUNG_MS: u64 = 3000;
 
-/// A request that was queued for this much longer than usual counts as accepted when it arrived.
-const QUEUED_MS: u64 = 250;
-
-/// The requests of such a proposal have arrived within this time.
-const SHARED_MS: u64 = 100;
+/// A proposal that is submitted within this time of its arrival does not say how long it has
+/// waited.
+const FRESH_MS: u64 = 250;
 
 /// Holds this gateway's appends and notes (control entries) until they are committed.
 pub struct Appender<T> {
@@ -62,6 +62,7 @@ pub struct Appender<T> {
     clock: Clock,
     site_time: SiteTime,
     receipts: Receipts,
+    withdrawn: Withdrawn,
 }
 
 impl<T> Appender<T> {
@@ -77,6 +78,7 @@ impl<T> Appender<T> {
             clock: Clock::default(),
             site_time: SiteTime::default(),
             receipts: Receipts::default(),
+            withdrawn: Withdrawn::default(),
         }
     }
 
@@ -120,93 +122,6 @@ impl<T> Appender<T> {
         self.uncommitted.is_empty() && !self.has_queued()
     }
 
-    /// Builds a proposal from all pending notes and as many queued requests as fit into a frame.
-    pub fn cut_proposal(&mut self, now: Now, replica: &Replica, disk: &Disk) {
-        self.cut_proposal_within(now, usize::MAX, replica, disk);
-    }
-
-    /// Like `cut_proposal`, with a limit on the bytes to compress. Returns whether the limit was
-    /// reached.
-    pub fn cut_proposal_within(
-        &mut self,
-        now: Now,
-        mut compress_bytes: usize,
-        replica: &Replica,
-        disk: &Disk,
-    ) -> bool {
-        let state = &replica.state;
-        let number = self.uncommitted.number();
-        let mut proposal = replica.empty_proposal(number, now.mono_ms);
-        proposal.arrival = self.arrival(now, replica);
-        // Requests that have waited keep their own times, so they do not share one with newer ones.
-        let until_ms = proposal
-            .arrival
-            .map_or(u64::MAX, |it| it.boot_ms + SHARED_MS);
-        proposal.notes.extend(self.take_clock_note(now, replica));
-        proposal.notes.extend(self.take_notes(replica));
-        let mut senders = Vec::new();
-        let mut bytes = 0;
-        let mut last_append = 0;
-        // Nobody waits for relaxed appends, so they need not be spooled at once.
-        let since_ms = self.pending.strict_since_ms.unwrap_or(now.mono_ms);
-        let arrived_ms = since_ms.min(self.pending.relaxed_since_ms.unwrap_or(since_ms));
-        if self.pending.strict_since_ms.is_some() {
-            self.linger.note_proposal(
-                now.mono_ms,
-                self.pending.queue.len(),
-                self.pending.urgency(),
-            );
-        }
-        while !disk.no_space()
-            && compress_bytes > 0
-            && let Some(next) = self.pending.queue.front()
-            && let fits = bytes + next.bytes <= FRAME_BYTES_MAX
-            && next.arrived_ms() <= until_ms
-            && (senders.is_empty() || fits)
-            && let Some(waiting) = self.pending.pop()
-        {
-            bytes += waiting.bytes;
-            compress_bytes = compress_bytes.saturating_sub(waiting.request.items.bytes());
-            last_append = waiting.number;
-            proposal
-                .requests
-                .push(downgraded(waiting.request, state.level));
-            senders.push(waiting.sender);
-        }
-        self.pending.refresh();
-        self.provisional.describe(&mut proposal);
-        self.uncommitted.push(OwnProposal {
-            proposal: Arc::new(proposal),
-            senders,
-            bytes,
-            last_append,
-            since_ms,
-            arrived_ms,
-            no_frame: None,
-        });
-        compress_bytes == 0
-    }
-
-    /// The arrival of the next proposal, if another gateway can have accepted newer messages.
-    fn arrival(&self, now: Now, replica: &Replica) -> Option<Arrival> {
-        let (state, config) = (&replica.state, &replica.config.site);
-        if state.level < Level::DELIVERIES || state.members.list.len() < 2 {
-            return None;
-        }
-        let has_waited = |first: &&QueuedAppend<T>| {
-            let usual_ms = match first.request.relaxed {
-                true => config.commit_interval_ms_relaxed,
-                false => config.commit_interval_ms_max,
-            };
-            now.mono_ms > first.arrived_ms() + usual_ms + QUEUED_MS
-        };
-        let (boot_ms, seen) = match self.pending.queue.front().filter(has_waited) {
-            Some(first) => (first.arrived_ms(), first.seen),
-            None => (now.mono_ms, state.applied_index),
-        };
-        Some(self.site_time.arrival(boot_ms, seen, state))
-    }
-
     /// Returns the next proposal for the leader, and the number of its predecessor. A proposal that
     /// is only in the spool has to be read from there first.
     pub fn next_proposal(
@@ -224,10 +139,12 @@ impl<T> Appender<T> {
             Next::Nothing => return None,
         };
         let number = own.proposal.number;
-        let has_waited =
-            number <= self.uncommitted.last_spooled() || now.mono_ms >= own.arrived_ms + LATE_MS;
+        let has_waited = number <= self.uncommitted.last_spooled()
+            || now.mono_ms >= own.since_ms + replica.config.site.spool_after_ms.max(AWAY_MS)
+            || now.mono_ms >= own.arrived_ms + HUNG_MS
+            || own.proposal.requests.iter().any(|it| it.items.is_stalled);
         let receipts = self.receipts.poll_for(now, number);
-        let is_fresh = |it: Arrival| it.is_exact && now.mono_ms <= it.boot_ms + QUEUED_MS;
+        let is_fresh = |it: Arrival| it.is_exact && now.mono_ms <= it.boot_ms + FRESH_MS;
         let is_timed = own.proposal.arrival.is_none_or(is_fresh);
         if !has_waited && is_timed && receipts.is_empty() {
             return Some((after, own.proposal.clone()));
@@ -252,18 +169,7 @@ impl<T> Appender<T> {
             self.site_time.handle_own_frame(now, site_ms, built.boot_ms);
         }
         self.site_time.handle_frame(now, site_ms);
+        self.site_time
+            .handle_applied(now, replica.state.applied_index);
     }
-}
-
-/// Takes the changes out of a request that a site at this level cannot read.
-fn downgraded(mut request: AppendRequest, level: Level) -> AppendRequest {
-    if level < Level::NEWEST {
-        let downgrade = |Change { item, entry }| {
-            let entry = entry.downgraded_to(level)?;
-            Some(Change { item, entry })
-        };
-        let changes = std::mem::take(&mut request.changes).into_iter();
-        request.changes = changes.filter_map(downgrade).collect();
-    }
-    request
 }

@@ -228,6 +228,7 @@ impl Replica {
             requests: Vec::new(),
             left_spool_ms: None,
             arrival: None,
+            received_ms: None,
         }
     }
 }

@@ -661,6 +661,7 @@ fn a_queued_operation_is_kept_if_raft_refuses_the_proposal_of_another_gateway() 
         notes: vec![],
         requests: vec![AppendRequest::records(records, AckLevel::Disk)],
         left_spool_ms: None,
+        received_ms: None,
         arrival: None,
     };
     let (after, proposal) = (0, proposal.encode());

@@ -99,6 +99,12 @@ impl AppendRequest {
         self.offered_at = self.offered_at.or(NonZeroU32::new(mono_ms as u32));
     }
 
+    /// Dates the request back to the start of a stall, in which the gateway has not read it.
+    pub(crate) fn note_stalled(&mut self, mono_ms: u64) {
+        self.items.is_stalled = true;
+        self.note_offered(mono_ms);
+    }
+
     /// How long before `mono_ms` the request was first offered.
     pub(crate) fn waited_ms(&self, mono_ms: u64) -> u64 {
         let waited = |at: NonZeroU32| (mono_ms as u32).wrapping_sub(at.get()).cast_signed();
@@ -117,6 +123,14 @@ impl AppendRequest {
             relaxed: false,
             apart: false,
             offered_at: None,
+        }
+    }
+
+    /// Creates a request that writes only these changes to the disk.
+    pub fn changes(changes: impl IntoIterator<Item = Change>) -> Self {
+        AppendRequest {
+            changes: changes.into_iter().collect(),
+            ..AppendRequest::records(Vec::new(), AckLevel::Disk)
         }
     }
 

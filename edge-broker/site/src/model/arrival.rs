@@ -10,12 +10,18 @@
 
 use serde::{Deserialize, Serialize};
 
+/// No request is dated later than this after its arrival.
+pub(crate) const DATED_WITHIN_MS: u64 = 100;
+
+/// A frame is late if its newest request arrived more than this before it.
+pub(crate) const LATE_MS: u64 = 50;
+
 /// What a gateway knew when the requests of a proposal arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Arrival {
-    /// The last frame that the gateway had applied.
+    /// The last frame that the gateway had applied before all of them.
     pub seen: u64,
-    /// The gateway's estimate of the site time.
+    /// The gateway's estimate of the site time, at the newest of them.
     pub site_ms: i64,
     /// Whether the gateway has reached a leader since its start. If not, `site_ms` is too early by
     /// the time for which it was down.
@@ -35,7 +41,14 @@ pub struct Late {
     pub seen: u64,
     /// When the gateway accepted the messages.
     pub accepted_ms: i64,
-    /// If they have waited at that gateway, as in its spool, how far its clock was behind the
-    /// leader's when they left.
+    /// If they were separated from the log, how far that gateway's clock was behind the leader's.
     pub clock_behind_ms: Option<i64>,
+}
+
+impl Late {
+    /// Whether the messages were held up by a spool, a broken link or a stall. Otherwise they have
+    /// only waited for a commit.
+    pub fn is_after_separation(&self) -> bool {
+        self.clock_behind_ms.is_some()
+    }
 }

@@ -23,15 +23,13 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::delivery::ChangeFrame;
 pub use self::delivery::{
-    Acknowledged, Deliveries, DeliveryChange, ENDED_BYTES_MAX, EndedFilter, LoggedReceipt, Resent,
-    SpoolReceipt, SpooledWills,
+    Acknowledged, ChangeFrame, Deliveries, DeliveryChange, ENDED_BYTES_MAX, EndedFilter,
+    LoggedReceipt, Resent, SpoolReceipt, SpooledWills,
 };
 use self::epochs::Epochs;
 pub use self::epochs::{Epoch, SessionStart};
-pub(crate) use self::moves::MoveNotice;
-pub use self::moves::SessionMove;
+pub use self::moves::{MoveNotice, SessionMove};
 use crate::model::committed_frame::LogPosition;
 use crate::model::heap::{block_bytes, tree_bytes};
 use crate::model::level::Level;
@@ -172,6 +170,7 @@ impl ClientChange {
             ClientChange::Owner(_) | ClientChange::Fence { .. } => Level::SEVENTH,
             ClientChange::Claimed { .. } | ClientChange::Requested { .. } => Level::SEVENTH,
             ClientChange::Unclaimed { .. } => Level::SEVENTH,
+            ClientChange::Delivery(DeliveryChange::Began { .. }) => Level::TWELFTH,
             ClientChange::Delivery(_) => Level::DELIVERIES,
             change if change.moves() => Level::FOURTH,
             _ => Level::THIRD,
@@ -243,9 +242,9 @@ pub struct Clients {
     /// The heap memory used by the sessions, their ids and their owners.
     #[serde(skip)]
     session_bytes: usize,
-    /// See [`Clients::last_stray`].
+    /// See [`Clients::last_early_delivery`].
     #[serde(skip)]
-    last_stray: u64,
+    last_early_delivery: u64,
 }
 
 /// The stored fields of [`Clients`], in their order.
@@ -266,7 +265,7 @@ impl From<StoredClients> for Clients {
             marks: BTreeMap::new(),
             owners: BTreeMap::new(),
             epochs: Epochs::default(),
-            last_stray: 0,
+            last_early_delivery: 0,
         }
     }
 }

@@ -17,7 +17,7 @@
 //! | was set later in the same boot | the right one: the stored one plus the step |
 //! | was never set, but a later boot knows the time | the latest possible, as for boot 1 above |
 //! | was ahead, and was set back in the same boot | the stored one less the step |
-//! | was ahead, and the next boot begins over an hour before its end | the latest possible |
+//! | was ahead, and a boot as trusted begins over an hour before its end | the latest possible |
 //! | was behind, and a confirmed date has replaced it in the same boot | the right one |
 //! | was never corrected | the stored one; nothing is guessed |
 //!
@@ -234,6 +234,11 @@ impl Boot {
             && later.any(|s| s.trust == ClockTrust::Unset && s.has_offset(stretch.offset_ms))
     }
 
+    fn is_confirmed(&self) -> bool {
+        let is_right = |it: &Stretch| it.trust == ClockTrust::Right && !self.is_refuted(it);
+        self.stretches.iter().any(is_right)
+    }
+
     /// The true wall-clock time at which the boot began, as used to correct this stretch.
     fn true_boot_time_ms(&self, stretch: usize) -> Option<i64> {
         let target = self.stretches.get(stretch)?;
@@ -280,6 +285,12 @@ impl Clocks {
     pub fn wants(&self, boot_id: u64, now: &Stretch) -> bool {
         let last = self.boot(boot_id).and_then(|boot| boot.stretches.last());
         last.is_none_or(|last| !now.continues(last))
+    }
+
+    /// What the clock of a boot shows at a time since that boot, unless it has jumped unreported.
+    pub fn shown_ms(&self, boot_id: u64, boot_ms: u64) -> Option<i64> {
+        let last = self.boot(boot_id)?.stretches.last()?;
+        Some(last.offset_ms.saturating_add_unsigned(boot_ms))
     }
 
     /// Records the new state of a gateway's clock. `waiting` gives the offsets `from..to` of each
@@ -372,15 +383,24 @@ impl Clocks {
     }
 
     /// Sets the latest possible start of a gateway's earlier boots, given that each ended before
-    /// the next began.
+    /// the next began. The date of an unconfirmed boot bounds no confirmed one, but its length
+    /// does.
     fn bound_earlier_boots(&mut self, store_id: u64, boot_id: u64, began_ms: i64) {
         let mut began_ms = began_ms + self.boot(boot_id).map_or(0, Boot::foreign_ms);
+        let mut confirmed_ms = began_ms;
         let later = |boot: &&mut Boot| boot.id != boot_id;
         let earlier = self.boots.iter_mut().rev().skip_while(later).skip(1);
         for boot in earlier.filter(|boot| boot.store_id == store_id) {
-            let bound_ms = began_ms.saturating_sub_unsigned(boot.last_ms);
+            let is_confirmed = boot.is_confirmed();
+            let next_ms = if is_confirmed { confirmed_ms } else { began_ms };
+            let bound_ms = next_ms.saturating_sub_unsigned(boot.last_ms);
             boot.bound_ms = Some(bound_ms);
             began_ms = boot.true_boot_time_ms(0).unwrap_or(bound_ms) + boot.foreign_ms();
+            confirmed_ms = if is_confirmed {
+                began_ms
+            } else {
+                confirmed_ms.saturating_sub_unsigned(boot.last_ms) + boot.foreign_ms()
+            };
         }
     }
 

@@ -336,13 +336,13 @@ impl Control {
         }
     }
 
-    /// Converts an entry into a form that a site at `level` can read: a session loses its changes
-    /// of deliveries. Returns `None` if nothing is left.
+    /// Converts an entry into a form that a site at `level` can read: a session loses its newer
+    /// changes. Returns `None` if nothing is left.
     pub(crate) fn downgraded_to(mut self, level: Level) -> Option<Control> {
-        if level < Level::DELIVERIES
+        if level < Level::NEWEST
             && let Control::Client { changes, .. } = &mut self
         {
-            changes.retain(|change| !matches!(change, ClientChange::Delivery(_)));
+            changes.retain(|change| change.level() <= level.max(Level::WRITTEN_MIN));
             changes.first()?;
         }
         Some(self)

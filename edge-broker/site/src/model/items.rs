@@ -14,9 +14,10 @@ use kafka_wire::{Record, RecordParts, record_bytes};
 /// An ordered list of records, each with its partition.
 #[derive(Clone, Debug, Default)]
 pub struct Items {
-    /// Set by [`AppendRequest::withdrawable`](crate::AppendRequest::withdrawable). It is here
-    /// because a new field in that struct would break the programs that construct it.
+    /// Set by [`AppendRequest::withdrawable`](crate::AppendRequest::withdrawable).
     pub(crate) is_withdrawable: bool,
+    /// Set by [`Site::backdate`](crate::Site::backdate).
+    pub(crate) is_stalled: bool,
     records: Vec<Item>,
     /// The encoded keys, values and headers of all records.
     parts: Vec<u8>,
@@ -159,6 +160,7 @@ impl Items {
         let bytes = records.iter().map(Item::bytes).sum();
         (to == parts.len()).then_some(Items {
             is_withdrawable: false,
+            is_stalled: false,
             records,
             parts,
             bytes,

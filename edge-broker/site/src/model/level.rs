@@ -33,8 +33,10 @@ impl Level {
     pub const TENTH: Level = Level(10);
     /// Marks late frames, and stores what MQTT sessions have had beyond their positions.
     pub(crate) const DELIVERIES: Level = Level(11);
+    /// Stores which frames a subscription is owed from the separation in which it was made.
+    pub(crate) const TWELFTH: Level = Level(12);
     /// The level of this program.
-    pub const NEWEST: Level = Level::DELIVERIES;
+    pub const NEWEST: Level = Level::TWELFTH;
     /// The lowest level at which this program leads a site, and which it demands of its peers. It
     /// still replays the frames of lower ones.
     pub const WRITTEN_MIN: Level = Level::TENTH;

@@ -44,12 +44,14 @@ pub(crate) struct Proposal {
     pub notes: Vec<Control>,
     /// The requests, in order of arrival.
     pub requests: Vec<AppendRequest>,
-    /// If the proposal has waited in the spool or for a disk that hung, the gateway's wall clock
+    /// If the proposal has waited in the spool or through a stall, the gateway's wall clock
     /// when it was submitted. It travels in place of the site time, which is otherwise 0 and which
     /// older versions ignore.
     pub left_spool_ms: Option<i64>,
     /// When the requests arrived. Only a site of several gateways at level 11 or above needs it.
     pub arrival: Option<Arrival>,
+    /// When another gateway's proposal reached the leader, by the leader's time since boot.
+    pub received_ms: Option<u64>,
 }
 
 /// First byte of a request; control entries begin with their level, which is at least 1.
@@ -105,6 +107,7 @@ impl Proposal {
             requests: Vec::new(),
             left_spool_ms: (header.site_time_ms != 0).then_some(header.site_time_ms),
             arrival: None,
+            received_ms: None,
         };
         for item in frame.items() {
             match item {

@@ -49,12 +49,10 @@ pub use self::stored::UnknownCheckpoint;
 pub use self::topic::TopicState;
 pub use self::transactions::{Aborted, Transactions};
 pub use self::writers::{Writer, Writers, Written};
-use super::clients::ChangeFrame;
-pub(crate) use super::clients::MoveNotice;
 pub use super::clients::{
-    Acknowledged, ClientChange, ClientSession, Clients, Deliveries, DeliveryChange,
-    ENDED_BYTES_MAX, EndedFilter, Epoch, LoggedReceipt, Resent, RetainedBy, SessionMove,
-    SessionStart, SpoolReceipt, SpooledWills, Subscribed,
+    Acknowledged, ChangeFrame, ClientChange, ClientSession, Clients, Deliveries, DeliveryChange,
+    ENDED_BYTES_MAX, EndedFilter, Epoch, LoggedReceipt, MoveNotice, Resent, RetainedBy,
+    SessionMove, SessionStart, SpoolReceipt, SpooledWills, Subscribed,
 };
 pub use super::coordinated::{
     Assignor, Committed, Consumer, Consumers, ConsumersChange, Coordinated, Decision, Generation,
@@ -457,6 +455,11 @@ impl State {
     /// Whether the sessions of MQTT clients have epochs: in a site, from log level 7 on.
     pub fn has_epochs(&self) -> bool {
         self.level >= Level::SEVENTH && !self.members.list.is_empty()
+    }
+
+    /// Whether frames say when their messages were accepted: in a site, from log level 11 on.
+    pub fn dates_frames(&self) -> bool {
+        self.level >= Level::DELIVERIES && self.members.list.len() > 1
     }
 
     fn change_client(

@@ -93,7 +93,6 @@ fn who_subscribes_to_what_is_not_there_lets_the_others_have_their_turn() {
             topic: format!("t/{n}").into(),
             offset: n,
             is_message: true,
-            was_live: false,
             ..Found::default()
         };
         index.apply(&found, 0);

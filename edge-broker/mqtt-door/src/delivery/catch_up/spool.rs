@@ -13,7 +13,6 @@ use edge_site::{LogPosition, ReadError, SpooledProposal};
 use smol::future::Boxed;
 
 use super::{PAUSE, SPARSE_BYTES, piece_bytes_max};
-use crate::codec::packet::Publish;
 use crate::codec::packet::QoS;
 use crate::digest::Digest;
 use crate::hub::Hub;
@@ -121,6 +120,7 @@ impl SpoolReader {
         }
         if let Some(current) = self.current.take() {
             self.current = self.find_piece(hub, mailbox, may_want, current);
+            self.note_wills(hub, mailbox);
             return Poll::Ready(());
         }
         if let Some(pause) = &mut self.pause {
@@ -213,37 +213,22 @@ impl SpoolReader {
         self.reading = Some(Box::pin(read));
     }
 
-    /// Finds as many deliveries as may be in memory at once. Returns the proposal if it has more.
-    fn find_piece(
-        &mut self,
-        hub: &Hub,
-        mailbox: &Mailbox,
-        may_want: impl Fn(&[u8]) -> bool,
-        current: Current,
-    ) -> Option<Current> {
-        let (mut wills, number) = (SpooledWills::new(), current.proposal.number);
-        let (known, seen) = (self.found.len(), hub.site.deliverable_index());
+    /// Tells the log of the retained wills among the deliveries that were just found.
+    fn note_wills(&self, hub: &Hub, mailbox: &Mailbox) {
+        let (mut wills, seen) = (SpooledWills::new(), hub.site.deliverable_index());
         let mut first = seen + 1;
-        let rest = self.find_deliveries(hub, mailbox, may_want, current);
-        for Delivery { message, .. } in self.found.range(known..) {
-            let Publish {
-                topic,
-                payload,
-                retain,
-                ..
-            } = &message.publish;
-            if *retain && hub.retained.index().is_spooled_will(topic, number) {
-                wills.insert(Digest::of(topic).0, Digest::of(payload).0);
-                // A gateway that has caught up can have the birth while the will still waits.
-                first = first.min(hub.retained.index().rival_in(topic).unwrap_or(first));
+        for publish in self.found.iter().map(|it| &it.message.publish) {
+            let will = || (hub.retained.index()).spooled_will(&publish.topic, self.taken, first);
+            if let Some(frame) = publish.retain.then(will).flatten() {
+                wills.insert(Digest::of(&publish.topic).0, Digest::of(&publish.payload).0);
+                first = frame;
             }
         }
-        hub.sessions
-            .note_spooled_wills(&mailbox.client_id, wills, first..=seen);
-        rest
+        (hub.sessions).note_spooled_wills(&mailbox.client_id, wills, first..=seen);
     }
 
-    fn find_deliveries(
+    /// Finds as many deliveries as may be in memory at once. Returns the proposal if it has more.
+    fn find_piece(
         &mut self,
         hub: &Hub,
         mailbox: &Mailbox,

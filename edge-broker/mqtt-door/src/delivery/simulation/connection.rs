@@ -13,10 +13,10 @@ use crate::codec::packet::QoS;
 use crate::message::Lease;
 use crate::position::acknowledged::Acknowledged;
 use crate::position::log_cursor::{NextRead, Reading};
-use crate::position::newest::Search;
-use crate::position::owed::{Cause, Owed};
 use crate::position::progress::Progress;
 use crate::protocol::{self, Sending};
+use crate::separation::session::search::Search;
+use crate::separation::session::{Cause, PendingRepeats};
 
 /// What a session remembers of the messages that it has sent.
 pub(super) enum Sent {
@@ -39,23 +39,23 @@ impl Sent {
         }
     }
 
-    fn owed(&mut self) -> Option<&mut Owed> {
+    fn repeats(&mut self) -> Option<&mut PendingRepeats> {
         match self {
-            Sent::Client(session) => session.owed.as_deref_mut(),
+            Sent::Client(session) => session.repeats.as_deref_mut(),
             Sent::Group(_) => None,
         }
     }
 
-    fn owed_from(&self) -> Option<u64> {
+    fn repeats_from(&self) -> Option<u64> {
         match self {
-            Sent::Client(session) => session.owed_from(),
+            Sent::Client(session) => session.repeats_from(),
             Sent::Group(_) => None,
         }
     }
 
     /// Whether the client is owed no message.
     pub(super) fn is_settled(&self) -> bool {
-        self.owed_from().is_none()
+        self.repeats_from().is_none()
     }
 
     /// Returns the packet id under which a message is sent, or `None` if the client has it.
@@ -75,8 +75,8 @@ impl Sent {
 
     pub(super) fn acknowledge(&mut self, message: &InFlight) {
         message.lease.iter().for_each(Lease::done);
-        if let Some((owed, number)) = self.owed().zip(message.doubt) {
-            owed.handle_settled(message.message.topic(), number);
+        if let Some((repeats, number)) = self.repeats().zip(message.repeat) {
+            repeats.handle_settled(message.message.topic(), number);
         }
         match (self, message.position) {
             (Sent::Client(session), _) => session.outbox.acknowledge(message.pkid),
@@ -98,8 +98,8 @@ pub(super) struct InFlight {
     /// A message from the log has a position, and one from the spool has a lease.
     pub(super) position: Option<LogPosition>,
     lease: Option<Lease>,
-    /// The number of the doubt that it answers, if it is sent again.
-    doubt: Option<u64>,
+    /// The number of the pending repeat that it answers, if it is sent again.
+    repeat: Option<u64>,
     pkid: u16,
 }
 
@@ -129,7 +129,7 @@ impl Connection {
             // The backlog counts it, too, when its frame is committed.
             hub.reader.allow_surplus(message);
             self.send(session, hub, message, None, Some(lease));
-            (session.sent.owed().into_iter())
+            (session.sent.repeats().into_iter())
                 .for_each(|it| it.handle_in_order(message.topic(), None));
         } else if let Some(record) = self.found.pop_front() {
             self.send_logged(session, hub, &record);
@@ -140,16 +140,16 @@ impl Connection {
         }
     }
 
-    /// Looks up the newest message for the oldest doubt, and sends it if it is owed.
+    /// Looks up the newest message for the oldest pending repeat, and sends it if it is owed.
     pub(super) fn send_newest(&mut self, session: &mut Session, hub: &mut Hub) {
-        let Some(owed) = session.sent.owed() else {
+        let Some(repeats) = session.sent.repeats() else {
             return;
         };
-        owed.advance();
-        let Some((topic, doubt)) = owed.open().min_by_key(|(_, doubt)| doubt.number) else {
+        repeats.advance();
+        let Some((topic, repeat)) = repeats.open().min_by_key(|(_, repeat)| repeat.number) else {
             return;
         };
-        let (number, mut search) = (doubt.number, Search::new(topic, doubt.clone()));
+        let (number, mut search) = (repeat.number, Search::new(topic, repeat.clone()));
         let records = hub.log.read(0, hub.log.committed);
         for record in records.filter(|it| it.message.topic() == topic) {
             let message = record.candidate(hub.dispatcher.spooled_as(&record) > 0);
@@ -157,16 +157,16 @@ impl Connection {
         }
         let newest = search.owed().map(|at| hub.log.record_at(at));
         let Some(newest) = newest.filter(|it| session.subscription.matches(it)) else {
-            return owed.handle_settled(topic, number);
+            return repeats.handle_settled(topic, number);
         };
-        owed.handle_answered(topic);
+        repeats.handle_answered(topic);
         (session.mailbox.lock()).note_resent_from(newest.position.frame);
         hub.reader.handle_sent_again(newest.message);
         self.in_flight.push_back(InFlight {
             message: newest.message,
             position: None,
             lease: None,
-            doubt: Some(number),
+            repeat: Some(number),
             // The outbox would make a message of the log wait for its packet id.
             pkid: 0,
         });
@@ -175,24 +175,19 @@ impl Connection {
     /// Sends a record of the log, unless the client has had it from the spool.
     fn send_logged(&mut self, session: &mut Session, hub: &mut Hub, record: &Record) {
         let (message, frame) = (record.message, record.position.frame);
-        let detour = hub.dispatcher.detour(&session.mailbox.lock(), record);
-        if detour.is_none() {
+        let early = hub.dispatcher.early(&session.mailbox.lock(), record);
+        if early.is_none() {
             self.send(session, hub, message, Some(record.position), None);
         }
         let Sent::Client(client) = &mut session.sent else {
             return;
         };
-        let first = record.seen.map_or(frame, |seen| seen + 1);
-        let cause = Cause {
-            frame,
-            frames: first..=frame.max(client.outbox.last_frame()),
-            is_in_log: true,
-        };
-        let owed = client.owed.get_or_insert_default();
-        match (detour, record.seen) {
-            (Some(detour), _) => owed.handle_skipped(message.topic(), detour, cause),
-            (None, Some(_)) => owed.handle_late(message.topic(), message.payload(), cause),
-            (None, None) => owed.handle_in_order(message.topic(), Some(frame)),
+        let cause = Cause::new(frame, record.late().as_ref(), client.outbox.last_frame());
+        let repeats = client.repeats.get_or_insert_default();
+        match (early, record.seen) {
+            (Some(early), _) => repeats.handle_skipped(message.topic(), early, cause),
+            (None, Some(_)) => repeats.handle_late(message.topic(), message.payload(), cause),
+            (None, None) => repeats.handle_in_order(message.topic(), Some(frame)),
         }
     }
 
@@ -213,7 +208,7 @@ impl Connection {
                 message,
                 position,
                 lease,
-                doubt: None,
+                repeat: None,
                 pkid,
             });
         }
@@ -232,7 +227,7 @@ impl Connection {
         };
         let found = self.found.front().map(|record| record.position);
         let frames = found.into_iter().chain(sent).map(|at| at.frame);
-        frames.chain(session.sent.owed_from()).min()
+        frames.chain(session.sent.repeats_from()).min()
     }
 
     /// Takes the next message from the mailbox's queue. Returns false if none is due.
@@ -325,7 +320,7 @@ impl Connection {
         for unacknowledged in &self.in_flight {
             match unacknowledged.position {
                 Some(at) => reader.handle_log_interrupted(&log.record_at(at), log),
-                None if unacknowledged.doubt.is_some() => reader.handle_interrupted(),
+                None if unacknowledged.repeat.is_some() => reader.handle_interrupted(),
                 None => reader.handle_spool_interrupted(unacknowledged.message, log),
             }
         }
@@ -351,7 +346,7 @@ impl Connection {
         let frames = found.iter().map(|at| at.frame).chain(unacknowledged);
         let passed = self.reading.map_or(0, |reading| reading.passed());
         session.mailbox.leave(frames, passed, || dispatching);
-        (session.mailbox.lock().log).handle_in_flight(session.sent.owed_from());
+        (session.mailbox.lock().log).handle_in_flight(session.sent.repeats_from());
         let in_flight = self.in_flight.into_iter();
         in_flight.filter(|it| it.position.is_some()).collect()
     }

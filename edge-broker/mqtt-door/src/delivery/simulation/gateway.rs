@@ -9,7 +9,7 @@ use edge_site::{Gauge, TopicId};
 use fastrand::Rng;
 
 use super::connection::{Connection, Hub, InFlight, Sent};
-use super::log::{Log, Message, Record};
+use super::log::{HERE, Log, Message, Record};
 use super::oracle::{Oracle, Reader};
 use crate::codec::packet::QoS;
 use crate::message::Delivery;
@@ -18,10 +18,10 @@ use crate::position::acknowledged::Acknowledged;
 use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX};
 use crate::position::counts::{self, Count, Finished, Pass};
 use crate::position::mark::{MarkUpdate, Recorded, first_frame};
-use crate::position::owed::Detour;
 use crate::position::progress::Progress;
 use crate::position::spool_cursor::{DroppedCopy, Since};
 use crate::position::spooled_ranges::SpooledRanges;
+use crate::separation::session::EarlyDelivery;
 use crate::subscription::mailbox::{Contents, Mailbox, Source};
 use crate::subscription::shared;
 
@@ -109,9 +109,8 @@ impl Dispatcher {
     }
 
     /// If a session has had this record from the spool, returns when.
-    pub(super) fn detour(&self, contents: &Contents, record: &Record) -> Option<Detour> {
-        let own = u64::from(true);
-        contents.spool_detour(self.spooled_as(record), &[record.message.mqtt_topic], own)
+    pub(super) fn early(&self, contents: &Contents, record: &Record) -> Option<EarlyDelivery> {
+        contents.early_from_spool(self.spooled_as(record), &[record.message.mqtt_topic], HERE)
     }
 }
 

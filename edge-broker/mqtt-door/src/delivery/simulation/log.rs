@@ -2,16 +2,21 @@
 
 use std::collections::HashMap;
 
-use edge_site::{LogPosition, TopicId, TopicPartition};
+use edge_site::{LogPosition, Recency, TopicId, TopicPartition};
 
+use crate::codec::packet::QoS;
 use crate::digest::Digest;
-use crate::position::newest::Candidate;
+use crate::message::LateMessage;
+use crate::separation::session::search::Candidate;
 
 /// The number of MQTT topics. Each has a state, which its newest message sets.
 pub(super) const MQTT_TOPICS: u8 = 4;
 /// The topics of the log. With these ids and at most `MESSAGES_MAX` offsets, no two messages get
 /// the same packet id. The outbox has its own tests for that.
 pub(super) const TOPICS: [TopicId; 2] = [TopicId::from_u128(97), TopicId::from_u128(2 * 97)];
+/// The store ids of this gateway and of the other one.
+pub(super) const HERE: u64 = 1;
+pub(super) const ELSEWHERE: u64 = 2;
 const MESSAGES_MAX: usize = 96;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,16 +52,39 @@ pub(super) struct Record {
 }
 
 impl Record {
+    fn gateway(&self) -> u64 {
+        if self.message.is_local {
+            HERE
+        } else {
+            ELSEWHERE
+        }
+    }
+
+    pub(super) fn late(&self) -> Option<LateMessage> {
+        self.seen.map(|seen| LateMessage {
+            frame: self.position.frame,
+            gateway: self.gateway(),
+            proposal: self.proposal,
+            seen,
+            is_after_separation: true,
+            is_spoolable: true,
+        })
+    }
+
     pub(super) fn candidate(&self, was_spooled_here: bool) -> Candidate {
         Candidate {
             position: self.position,
             payload: self.message.payload(),
-            gateway: u64::from(self.message.is_local),
+            qos: QoS::AtLeastOnce,
+            is_retained: false,
+            recency: Recency {
+                site_ms: self.seen.map_or(self.logged_at, |_| self.message.id) as i64,
+                gateway: self.gateway(),
+                is_late: self.seen.is_some(),
+            },
             proposal: self.proposal,
             was_spooled_here,
-            was_live: false,
             logged_ms: self.logged_at as i64,
-            late_ms: self.seen.map(|_| self.message.id as i64),
         }
     }
 }

@@ -27,8 +27,11 @@ impl Session {
         let tables = table_bytes::<Bytes>(self.filters.capacity())
             + table_bytes::<(u16, Mark)>(self.marks.capacity());
         let texts = text_bytes(&self.client_id) + self.will_bytes + self.subscription_bytes;
-        let owed = self.owed.as_ref().map_or(0, |owed| owed.held_bytes());
-        lists + rests.sum::<usize>() + tables + texts + self.outbox.held_bytes() + owed
+        let repeats = self
+            .repeats
+            .as_ref()
+            .map_or(0, |repeats| repeats.held_bytes());
+        lists + rests.sum::<usize>() + tables + texts + self.outbox.held_bytes() + repeats
     }
 
     /// Estimates the memory that subscribing to a filter needs, which is 0 if the session already

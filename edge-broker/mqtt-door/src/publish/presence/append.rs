@@ -73,7 +73,7 @@ async fn add(hub: &Hub, write: &Write, batch: &mut Batch) -> Result<usize, Topic
     let item = batch.add(hub, &publish, client, wall_ms(), mark.as_deref());
     let item = item.await?;
     if let Some(unless_away) = write.fence {
-        let fence = hub.sessions.claims.fence(item, client, unless_away);
+        let fence = crate::session::fence(&hub.site, item, client, unless_away);
         batch.request.changes.extend(fence);
     }
     Ok(item)

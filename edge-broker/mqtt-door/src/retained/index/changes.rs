@@ -44,7 +44,7 @@ impl RetainedIndex {
         let spooled = self.spooled.get(topic);
         let is_replaced = entry.ahead(self.append).is_some()
             || self.in_memory.contains_key(topic)
-            || spooled.is_some_and(|one| one.is_newer_than(Some(logged)));
+            || spooled.is_some_and(|one| one.is_newer_than(logged.stamp()));
         if !is_skipped || is_replaced {
             return None;
         }

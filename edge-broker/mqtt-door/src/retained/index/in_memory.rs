@@ -189,7 +189,7 @@ impl RetainedIndex {
             };
             let is_replaced = match last_append {
                 Some(_) => orders.get(&found.topic).is_some_and(|it| *it > value.order),
-                None => value.stamp.is_none_or(|it| !found.stamp.is_older_than(it)),
+                None => value.stamp.is_none_or(|it| !found.date.is_older_than(it)),
             };
             let is_written = value.written_by.is_some_and(|number| number <= last);
             let hides_nothing = !value.is_unwritten && value.clears() && !found.is_message;

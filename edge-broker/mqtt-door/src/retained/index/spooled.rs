@@ -1,38 +1,10 @@
-//! Indexes the retained messages that are only in the spool. Each one shadows its topic's logged
-//! record until it reaches the log itself.
+//! Applies frames and spooled proposals. A spooled message shadows its topic's logged record until
+//! it reaches the log itself.
 
-use std::collections::BTreeMap;
-
-use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
+use super::{Found, Logged, Moment, RetainedIndex, bytes_of};
+use crate::codec::packet::QoS;
 use crate::digest::Digest;
-
-/// A gateway can send a will this long after its client has announced itself at another one, before
-/// it has acted on that move.
-const CROSSING_MS: i64 = 10_000;
-
-/// The newest record of a topic in the spool.
-pub(super) struct Spooled {
-    proposal: u64,
-    since: Moment,
-    /// False if the record clears its topic.
-    is_message: bool,
-    /// The message was published at QoS 0.
-    was_live: bool,
-    is_will: bool,
-    stamp: Stamp,
-    payload: Digest,
-}
-
-impl Spooled {
-    /// Whether this spooled record will replace the record that the log has.
-    pub(super) fn is_newer_than(&self, logged: Option<&Logged>) -> bool {
-        logged.is_none_or(|logged| !self.stamp.is_older_than(logged.stamp()))
-    }
-
-    pub(super) fn source(&self, moment: Moment) -> Option<Source> {
-        (self.is_message && moment.includes(self.since)).then_some(Source::Spooled(self.proposal))
-    }
-}
+use crate::separation::topic::Spooled;
 
 impl Logged {
     /// Records that this new record was dispatched from the spool at `since`. The log may have had
@@ -45,23 +17,54 @@ impl Logged {
 }
 
 impl RetainedIndex {
+    /// Applies the records of a committed frame. One of this gateway has its `own` proposal and its
+    /// last append, either of which is 0 if it is not known.
+    pub(crate) fn apply_frame(&mut self, frame: u64, own: Option<(u64, u64)>, found: &mut [Found]) {
+        let (proposal, last_append) = own.unwrap_or_default();
+        for one in &mut *found {
+            one.is_superseded = !self.apply(one, frame);
+        }
+        self.log_spooled(proposal, found);
+        for one in found.iter().filter(|one| !one.date.stamp.is_copy()) {
+            if self.may_be_sent_last(one, own.is_some()) {
+                (self.corrections).handle_sent(&one.topic, Digest::of(&one.payload));
+            }
+        }
+        self.settle_values(found, own.map(|_| last_append));
+        self.pass(frame, last_append);
+    }
+
+    /// Whether the subscribers here may end on a record that is not the newest, because this
+    /// gateway sends its own messages at QoS 0 ahead of the log.
+    fn may_be_sent_last(&self, found: &Found, is_own: bool) -> bool {
+        if is_own && found.was_live() {
+            return found.is_superseded;
+        }
+        let is_skipped = found.was_live() && self.is_replaced_at_qos_0(&found.topic);
+        let follows_spooled = self
+            .spooled
+            .get(&found.topic[..])
+            .is_some_and(|it| it.was_live);
+        !is_skipped && (follows_spooled || self.is_ahead(&found.topic))
+    }
+
     /// Makes the records of a spooled proposal visible. QoS 2 records are skipped, because the
     /// leader may discard them. `committed` is the last committed frame.
     pub(crate) fn apply_spooled(&mut self, proposal: u64, found: &[Found], committed: u64) {
         self.live += 1;
         let (now, last) = (self.now(committed), self.append);
-        for found in found.iter().filter(|found| !found.is_exactly_once) {
+        for found in found.iter().filter(|found| found.qos != QoS::ExactlyOnce) {
             self.forget_value(&found.topic);
             // A QoS 0 message keeps the moment at which it first became visible.
             let ahead = self.entry(&found.topic).ahead(last);
-            let ahead = ahead.filter(|_| found.was_live || !found.is_message);
+            let ahead = ahead.filter(|_| found.was_live() || !found.is_message);
             let spooled = Spooled {
                 proposal,
                 since: ahead.map_or(now, |ahead| ahead.since),
                 is_message: found.is_message,
-                was_live: found.was_live,
+                was_live: found.was_live(),
                 is_will: !found.will_mark.is_empty(),
-                stamp: found.stamp,
+                stamp: found.date.stamp,
                 payload: Digest::of(&found.payload),
             };
             let topic = found.topic[..].into();
@@ -73,7 +76,7 @@ impl RetainedIndex {
 
     /// Removes the spooled entries of a proposal whose records have just been applied from the log.
     /// Clients that subscribed while the records were in the spool still get them as retained.
-    pub(crate) fn log_spooled(&mut self, proposal: u64, found: &[Found]) {
+    pub(super) fn log_spooled(&mut self, proposal: u64, found: &[Found]) {
         for found in found.iter().rev() {
             let spooled = self.spooled.get(&found.topic[..]);
             let Some(since) = spooled
@@ -84,7 +87,7 @@ impl RetainedIndex {
             };
             let logged = self.entry(&found.topic).logged.as_mut();
             match logged.filter(|logged| logged.offset == found.offset) {
-                Some(logged) if found.was_live => logged.since = since,
+                Some(logged) if found.was_live() => logged.since = since,
                 Some(logged) => logged.note_spooled(since),
                 None => {}
             }
@@ -95,56 +98,43 @@ impl RetainedIndex {
     /// Drops the remaining spooled entries up to `proposal`. The log has those proposals, so the
     /// leader must have discarded these records.
     pub(crate) fn forget_spooled(&mut self, proposal: u64) {
-        let discarded = self
-            .spooled
-            .iter()
-            .filter(|(_, one)| one.proposal <= proposal);
-        let discarded = discarded.map(|(topic, one)| (topic.clone(), one.payload));
-        for (topic, payload) in discarded.collect::<Vec<_>>() {
+        let is_left = |_: &_, one: &mut Spooled| one.proposal <= proposal;
+        for (topic, one) in self.spooled.extract_if(.., is_left).collect::<Vec<_>>() {
             self.remove_spooled(&topic);
-            self.note_discarded(&topic, payload);
+            self.corrections.handle_sent(&topic, one.payload);
         }
     }
 
-    /// Records that subscribers here have got a retained message that the leader has discarded, or
-    /// that the spool will replace without their notice.
-    pub(crate) fn note_discarded(&mut self, topic: &[u8], payload: Digest) {
-        self.discarded.insert(topic.into(), payload);
-    }
-
-    /// Whether the spool has a message at QoS 0 that will replace a topic's logged record.
-    /// Subscribers here have had it at once, and do not get it from the log.
+    /// Whether a message of this gateway at QoS 0 will replace a topic's logged record. Subscribers
+    /// here have had it at once, and do not get it from the log.
     pub(crate) fn is_replaced_at_qos_0(&self, topic: &[u8]) -> bool {
-        let logged = || self.entries.get(topic).and_then(|it| it.logged.as_ref());
-        let spooled = self.spooled.get(topic);
-        spooled.is_some_and(|it| it.was_live && it.is_newer_than(logged()))
+        let Some(entry) = self.entries.get(topic) else {
+            return false;
+        };
+        let spooled = self.spooled.get(topic).filter(|it| it.was_live);
+        let ahead = entry.ahead(self.append).map(|it| it.stamp);
+        let stamp = ahead.or(spooled.map(|it| it.stamp));
+        stamp.is_some_and(|it| !it.is_older_than(entry.stamp()))
     }
 
-    /// Whether the newest record of a topic in the spool is a will of this proposal.
-    pub(crate) fn is_spooled_will(&self, topic: &[u8], proposal: u64) -> bool {
-        let spooled = self.spooled.get(topic);
-        spooled.is_some_and(|it| it.is_will && it.proposal == proposal)
+    fn is_ahead(&self, topic: &[u8]) -> bool {
+        (self.entries.get(topic)).is_some_and(|it| it.ahead(self.append).is_some())
     }
 
-    /// The frame of a topic's logged record, if that is newer than the one in the spool.
-    pub(crate) fn outdated_in(&self, topic: &[u8]) -> Option<u64> {
-        let logged = self.entries.get(topic)?.logged.as_ref()?;
-        let is_outdated = !self.spooled.get(topic)?.is_newer_than(Some(logged));
-        is_outdated.then_some(logged.since.frame)
+    /// If a topic's newest record in the spool is a will of this proposal, returns the first frame
+    /// whose message can stay in its place. Those from `next_frame` on have not been delivered.
+    pub(crate) fn spooled_will(&self, topic: &[u8], proposal: u64, next_frame: u64) -> Option<u64> {
+        let will = (self.spooled.get(topic)).filter(|it| it.is_will && it.proposal == proposal)?;
+        // A gateway that has caught up can have the birth while the will still waits.
+        let logged = self.entries.get(topic)?.logged.as_ref();
+        let birth = logged.filter(|it| will.may_yield_to(it.stamp()));
+        Some(birth.map_or(next_frame, |it| it.since.frame.min(next_frame)))
     }
 
-    /// The frame of a topic's logged record, if that may stay although the spool has a will.
-    pub(crate) fn rival_in(&self, topic: &[u8]) -> Option<u64> {
-        let logged = self.entries.get(topic)?.logged.as_ref()?;
-        let will = self.spooled.get(topic)?.stamp;
-        let is_rival =
-            logged.gateway != will.gateway && logged.site_ms + CROSSING_MS > will.site_ms;
-        is_rival.then_some(logged.since.frame)
-    }
-
-    /// Takes the topics of the messages that were discarded since the last call.
-    pub(crate) fn take_discarded(&mut self) -> BTreeMap<Box<[u8]>, Digest> {
-        std::mem::take(&mut self.discarded)
+    /// Takes the corrections that are due, each with the payload that the subscribers had last.
+    pub(crate) fn poll_corrections(&mut self) -> Vec<(Box<[u8]>, Digest)> {
+        let is_ahead = |topic: &[u8]| self.entries.get(topic)?.ahead(self.append);
+        self.corrections.poll(|topic| is_ahead(topic).is_none())
     }
 
     pub(crate) fn has_spooled(&self) -> bool {

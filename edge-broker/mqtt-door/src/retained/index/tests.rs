@@ -4,6 +4,12 @@ use super::*;
 use crate::codec::packet::Publish;
 use crate::order::{OrderGuard, TopicOrder};
 
+impl RetainedIndex {
+    pub(crate) fn is_expecting(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+}
+
 const LOG: TopicId = TopicId::from_u128(1);
 
 fn topic(name: &str) -> Bytes {
@@ -16,7 +22,7 @@ fn apply(index: &mut RetainedIndex, name: &str, offset: i64, is_message: bool) {
         topic: topic(name),
         offset,
         is_message,
-        was_live: false,
+        qos: QoS::AtLeastOnce,
         ..Found::default()
     };
     index.apply(&found, offset as u64 + 1);
@@ -53,7 +59,7 @@ fn make_visible(index: &mut RetainedIndex, name: &str, payload: &'static str) ->
         client_id,
         ..Message::default()
     });
-    index.make_visible(index.frame, &message, append.number());
+    index.make_visible(index.frame, &message, append.number(), Stamp::default());
     append
 }
 
@@ -64,7 +70,7 @@ fn land(index: &mut RetainedIndex, name: &str, offset: i64, mut append: OrderGua
         topic: topic(name),
         offset,
         is_message: true,
-        was_live: true,
+        qos: QoS::AtMostOnce,
         ..Found::default()
     };
     index.apply(&found, offset as u64 + 1);
@@ -305,7 +311,10 @@ fn apply_stamped(index: &mut RetainedIndex, offset: i64, is_message: bool, stamp
         topic: topic("valve"),
         offset,
         is_message,
-        stamp: Stamp { site_ms, gateway },
+        date: RecordDate {
+            stamp: Stamp { site_ms, gateway },
+            frame: None,
+        },
         ..Found::default()
     };
     index.apply(&found, 0);
@@ -347,6 +356,7 @@ fn logged_from_the_spool(committed: u64) -> RetainedIndex {
     let mut index = index(&[]);
     let found = [Found {
         topic: topic("status"),
+        qos: QoS::AtLeastOnce,
         is_message: true,
         ..Found::default()
     }];

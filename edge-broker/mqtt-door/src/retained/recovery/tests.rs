@@ -114,7 +114,6 @@ fn what_was_cleared_behind_what_was_missing_does_not_come_back_with_it() {
         topic: "a".into(),
         offset: 5,
         is_message: true,
-        was_live: false,
         ..Found::default()
     };
     lock(&index).apply(&replaced, 1);

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 
 use base::lock;
 use bytes::Bytes;
-use edge_site::{AckLevel, AppendRequest, LossCause, Refused};
+use edge_site::{AppendRequest, LossCause, Refused};
 
 use super::stored::StoredGroup;
 use super::{SILENT_MAX, subscription};
@@ -21,8 +21,7 @@ use crate::session::{SessionStore, string};
 use crate::subscription::shared::{Group, GroupStart, client_id};
 
 /// The last member's gateway ends an abandoned group after this many checks, and the leader after
-/// twice as many. Until then, a member that is not in the log, as with version 0.5, can still claim
-/// it.
+/// twice as many. Until then, a member that is not in the log yet can still claim it.
 const CHECKS_TO_END: u32 = 3;
 
 /// The groups whose last member at this gateway has just left, by their filters.
@@ -43,7 +42,7 @@ impl SessionStore {
         let mut abandoned = HashMap::new();
         loop {
             base::tick::next().await;
-            if self.are_shared() {
+            if self.site.is_founded() {
                 self.drop_groups_without_members();
                 abandoned = self.check_groups(&abandoned).await;
             }
@@ -84,10 +83,7 @@ impl SessionStore {
 
     /// Whether the log can be trusted to have the subscriptions of all gateways.
     pub(super) fn knows_all_members(&self) -> bool {
-        let members = self.site.members();
-        let own = self.site.store_id();
-        let is_in_contact = |id: &u64| *id == own || self.site.silent_for(*id) < SILENT_MAX;
-        self.claims.has_epochs() && self.has_leader() && members.list.keys().all(is_in_contact)
+        self.site.is_founded() && self.has_leader() && self.site.has_heard_all_within(SILENT_MAX)
     }
 
     /// Watches an idle group's backlog if its oldest member belongs to this gateway, and stops
@@ -111,7 +107,7 @@ impl SessionStore {
         // delivers them.
         let first = group.mailbox.first_frame();
         let is_outdated = first > Some(stored.checkpoint.frame) || stored.has_new_member;
-        if !is_outdated || !self.claims.has_epochs() || !self.has_leader() {
+        if !is_outdated || !self.has_leader() {
             return *lock(&group.watched) = Some(stored.checkpoint.clone());
         }
         let checkpoint = group.checkpoint(
@@ -157,8 +153,7 @@ impl SessionStore {
             is_flushed &= std::mem::replace(&mut leave.is_flushed, true);
         }
         if !is_flushed {
-            let flush = AppendRequest::records(Vec::new(), AckLevel::Disk);
-            let site = self.site.clone();
+            let (site, flush) = (self.site.clone(), AppendRequest::changes([]));
             base::spawn(async move { drop(site.append(flush).await) }).detach();
         }
     }

@@ -75,7 +75,7 @@ impl SessionStore {
     /// Stores a new group whose workers have all gone offline, so that its jobs wait for them.
     async fn store_idle_group(&self, group: &Group, seen: u64) {
         let checkpoint = Checkpoint::new(group.start().after + 1, std::iter::empty());
-        let mut changes = self.claim_unless_claimed(seen);
+        let mut changes = super::claim_unless_claimed(seen);
         changes.extend(stored::release(self.site.store_id(), &checkpoint));
         let name = string(&group.mailbox.client_id);
         if let Err(error) = self.submit_changes(name, changes).await {

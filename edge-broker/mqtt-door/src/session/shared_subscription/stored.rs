@@ -1,7 +1,7 @@
 //! Reads a group from the site's state, and builds the changes that store it. Does no I/O.
 //!
 //! A group is stored as a session. It has no messages at QoS 2, so the set `delivered` holds the
-//! positions of its checkpoint. Version 0.5 ignores them, and goes on from the checkpoint's frame.
+//! positions of its checkpoint.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -26,10 +26,6 @@ impl Wills {
     /// Schedules a will to be sent after some seconds, unless its session is claimed after the
     /// frame `seen`.
     pub(crate) fn defer(&self, client_id: &Bytes, will: Will, wait_s: u64, seen: u64) {
-        // Without epochs the log does not tell whether the client came back.
-        if !self.claims.has_epochs() {
-            return;
-        }
         let mut held = Held::of(self.site.memory().kept());
         held.set(size_of::<Deferred>() + text_bytes(client_id) + will_bytes(&will));
         let deferred = Deferred {

@@ -25,13 +25,13 @@ use door::accounts::Identity;
 use edge_site::{CommittedFrame, ConditionJudge, Held, Site, Unpacked};
 use smol::channel::{Receiver, Sender};
 
-use super::births::{Birth, Births, Dead, Due, Source, user_of};
 use super::{Wills, logged};
-use crate::codec::packet::{Heard, Publish, QoS, Will};
+use crate::codec::packet::{Heard, Publish, Will};
 use crate::digest::Digest;
 use crate::message::name;
 use crate::metrics::Monitor;
 use crate::retained::{Found, Retained, WILL_MARK};
+use crate::separation::topic::births::{Birth, Births, Committed, Dead, Due, Source, user_of};
 
 /// Judges retained wills, for this gateway and for the leader.
 pub(crate) struct Judge {
@@ -175,33 +175,21 @@ impl Judge {
 
     /// Handles a committed record of `_retained`.
     fn follow_value(&self, found: &Found) {
-        let (sender, topic, payload) = (&found.sender, &found.topic, &found.payload);
-        let qos = match (found.was_live, found.is_exactly_once) {
-            (true, _) => QoS::AtMostOnce,
-            (_, true) => QoS::ExactlyOnce,
-            _ => QoS::AtLeastOnce,
+        let committed = Committed {
+            sender: &found.sender,
+            topic: &found.topic,
+            payload: &found.payload,
+            qos: found.qos,
+            at_ms: match found.date.site_ms() {
+                0 => i64::MAX,
+                site_ms => self.local_ms(site_ms),
+            },
+            dead: self.parse_mark(&found.will_mark),
+            is_repeated_birth: found.is_repeated_birth,
+            is_superseded: found.is_superseded,
         };
-        let mut births = lock(&self.births);
-        let is_owed = match self.parse_mark(&found.will_mark) {
-            Some(dead) => {
-                let due = Due {
-                    client_id: sender,
-                    topic,
-                    payload: Digest::of(payload),
-                    dead,
-                };
-                births.handle_will(due, qos, found.is_superseded)
-            }
-            None if found.is_superseded => false,
-            None if found.is_repeated_birth => births.handle_repeat(sender, topic, payload, qos),
-            None => {
-                births.handle_value(sender, topic, payload);
-                false
-            }
-        };
-        drop(births);
-        if is_owed {
-            self.request_birth(topic);
+        if lock(&self.births).handle_committed(&committed) {
+            self.request_birth(&found.topic);
         }
     }
 
@@ -239,7 +227,7 @@ impl ConditionJudge for Judge {
 impl Wills {
     /// The condition by which the leader of a site judges a will, if the will is retained.
     pub(crate) fn condition(&self, client_id: &[u8], will: &Will) -> Option<String> {
-        if !self.claims.has_epochs() {
+        if !self.site.is_founded() {
             return None;
         }
         let (mark, payload) = (self.judge.mark(will)?, Digest::of(&will.publish.payload).0);
@@ -251,7 +239,7 @@ impl Wills {
     /// Learns the connections, births and wills in a committed frame. `values` are its retained
     /// records.
     pub(crate) fn follow(&self, frame: &CommittedFrame, values: &[Found]) {
-        if self.site.members().list.len() > 1 {
+        if self.site.has_peers() {
             self.follow_connections(frame);
         }
         values.iter().for_each(|one| self.judge.follow_value(one));

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use super::{Contents, Mailbox, Waiting, wake};
 use crate::digest::Digest;
 use crate::message::Lease;
-use crate::position::owed::{Detour, Strays};
 use crate::position::spool_cursor::SpoolCursor;
+use crate::separation::session::{EarlyDelivery, TakenAt};
 
 /// The value of [`InFlight::failed`] while no delivery has failed. It is above every proposal.
 const NONE_FAILED: u64 = u64::MAX;
@@ -31,18 +31,6 @@ pub(crate) struct Spooled {
     receipt_from: u64,
     /// The last proposal for which the log was given a receipt.
     receipt_to: u64,
-}
-
-/// Relates the proposals that a session has taken to its messages from the log.
-#[derive(Clone, Copy)]
-struct TakenAt {
-    /// The session's next frame when it took the first proposal, and when it took the last.
-    first: u64,
-    last: u64,
-    /// When the connection took its first proposal after the frames before `last`. Whatever the
-    /// site has accepted since then reaches the client after the proposals.
-    since_ms: u64,
-    is_same_connection: bool,
 }
 
 /// The messages from the spool that the client has not acknowledged.
@@ -232,18 +220,8 @@ impl Contents {
 
     /// Records when the owner took a proposal, and that it had sent the frames before `next_frame`.
     pub(crate) fn note_taken(&mut self, next_frame: u64, now_ms: u64) {
-        let Some(spooled) = &mut self.spool else {
-            return;
-        };
-        let is_same = |at: &TakenAt| at.is_same_connection && at.last >= next_frame;
-        if !spooled.taken_at.as_ref().is_some_and(is_same) {
-            let earlier = spooled.taken_at;
-            spooled.taken_at = Some(TakenAt {
-                first: earlier.map_or(next_frame, |at| at.first),
-                last: earlier.map_or(next_frame, |at| at.last.max(next_frame)),
-                since_ms: now_ms,
-                is_same_connection: true,
-            });
+        if let Some(spooled) = &mut self.spool {
+            spooled.taken_at = Some(TakenAt::handle_taken(spooled.taken_at, next_frame, now_ms));
         }
     }
 
@@ -261,23 +239,15 @@ impl Contents {
 
     /// If the client has received this logged message from the spool of this gateway, which has the
     /// store id `own`, returns how that relates to its other messages.
-    pub(crate) fn spool_detour(&self, proposal: u64, topic: &[u8], own: u64) -> Option<Detour> {
-        let spooled = self
-            .spool
-            .as_ref()
-            .filter(|_| self.has_received(proposal, topic))?;
-        let at = spooled.taken_at;
-        Some(Detour {
-            strays: Strays::Spooled {
-                gateway: own,
-                proposals: spooled.cursor.taken(),
-            },
-            unsure_from: at.map_or(0, |at| at.first),
-            sure_from: at.map_or(u64::MAX, |at| at.last),
-            sure_after_ms: i64::MAX,
-            receipt_in: None,
-            may_be_replaced: false,
-        })
+    pub(crate) fn early_from_spool(
+        &self,
+        proposal: u64,
+        topic: &[u8],
+        own: u64,
+    ) -> Option<EarlyDelivery> {
+        let spooled = self.spool.as_ref()?;
+        let early = || EarlyDelivery::of_spool(own, spooled.cursor.taken(), spooled.taken_at);
+        self.has_received(proposal, topic).then(early)
     }
 
     /// Whether the client has already received this logged message from the spool.

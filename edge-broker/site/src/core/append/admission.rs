@@ -12,6 +12,7 @@ use super::uncommitted::Sender;
 use crate::core::disk::NO_SPACE;
 use crate::core::{Disk, FRAME_BYTES_MAX, Outbox, Output, Replica};
 use crate::model::append::Urgency;
+use crate::model::arrival::LATE_MS;
 use crate::model::{
     AckLevel, AppendRequest, Appended, COMPACTED_PERCENT_MAX, Control, Now, Refused, RefusedRecord,
     Topic, WhenFull,
@@ -35,7 +36,7 @@ impl<T> Appender<T> {
     /// `seen` is the last frame that is applied.
     pub fn enqueue(
         &mut self,
-        (now, seen): (Now, u64),
+        (now, mut seen): (Now, u64),
         ticket: T,
         mut request: AppendRequest,
         (bytes, verdict): (usize, Verdict),
@@ -50,11 +51,17 @@ impl<T> Appender<T> {
         let items: Vec<usize> = refused.iter().map(|one| one.item).collect();
         request.take_out(&items);
         disk.note_admitted(&request);
+        self.withdrawn.handle_admitted(&request);
         let ticket = Some(ticket);
         let mut sender = Sender { ticket, refused };
         match request.level {
             AckLevel::Memory => self.answer_at_once(&mut sender, out),
             _ => self.linger.note_request(),
+        }
+        let waited_ms = request.waited_ms(now.mono_ms);
+        if waited_ms > LATE_MS {
+            let applied = (self.site_time).applied_by(now.mono_ms.saturating_sub(waited_ms));
+            seen = applied.map_or(seen, |index| index.min(seen));
         }
         self.pending.push(QueuedAppend {
             number: self.appends,
@@ -93,6 +100,7 @@ impl<T> Appender<T> {
         disk: &Disk,
     ) -> Verdict {
         request_refusal(request, bytes, replica, disk).map_or(Ok(()), Err)?;
+        self.withdrawn.check(request, &replica.state)?;
 
         let (mut last, mut refused) = (None, Vec::new());
         let beyond_share = disk.beyond_share(request, replica);

@@ -3,11 +3,17 @@
 //! A frame gets its time after its proposal was built, and before it is applied. So each frame
 //! gives a lower bound for the offset between the two clocks, and each own one an upper bound.
 
+use std::collections::VecDeque;
+
 use crate::model::arrival::Arrival;
 use crate::model::{Now, State};
 
 /// A proposal that has taken longer than this to be applied says too little about the offset.
 const PROMPT_MS: u64 = 1000;
+
+/// The applied frame is remembered this often, and so many times.
+const APPLIED_EVERY_MS: u64 = 1000;
+const APPLIED_MAX: usize = 64;
 
 /// The site time, without any step back, less the time since this gateway's boot.
 #[derive(Default)]
@@ -15,6 +21,8 @@ pub(super) struct SiteTime {
     offset_ms: Option<i64>,
     /// Whether the offset has had an upper bound. Until then, it is that of an old frame.
     is_exact: bool,
+    /// Some recent frames, each after the time since boot at which it was applied.
+    applied: VecDeque<(u64, u64)>,
 }
 
 impl SiteTime {
@@ -36,6 +44,21 @@ impl SiteTime {
         };
         self.offset_ms = Some(offset_ms);
         self.is_exact |= is_prompt;
+    }
+
+    /// Takes note that the frame with this index is applied now.
+    pub(super) fn handle_applied(&mut self, now: Now, index: u64) {
+        let is_due = |(at_ms, _): &(u64, u64)| now.mono_ms >= at_ms + APPLIED_EVERY_MS;
+        if self.applied.back().is_none_or(is_due) {
+            self.applied.drain(..self.applied.len() / APPLIED_MAX);
+            self.applied.push_back((now.mono_ms, index));
+        }
+    }
+
+    /// A frame that was applied by `boot_ms`, or else the oldest that is remembered.
+    pub(super) fn applied_by(&self, boot_ms: u64) -> Option<u64> {
+        let earlier = self.applied.iter().rfind(|(at_ms, _)| *at_ms <= boot_ms);
+        earlier.or(self.applied.front()).map(|(_, index)| *index)
     }
 
     /// The arrival of requests that came at `boot_ms`, after the frame `seen` was applied.

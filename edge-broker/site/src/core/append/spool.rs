@@ -61,7 +61,7 @@ impl<T> Appender<T> {
             return self.forget_spool(now, out);
         }
         while !self.pending.queue.is_empty() && !disk.no_space() {
-            self.cut_proposal(now, replica, disk);
+            self.cut_proposals(now, replica, disk);
         }
         let proposals = self
             .uncommitted
@@ -172,9 +172,7 @@ impl<T> Appender<T> {
         out: &mut Outbox<T>,
     ) {
         if consensus.leader().is_none() || consensus.leaderless_ms() >= AWAY_MS {
-            for own in self.uncommitted.all_mut() {
-                own.withdraw(&is_gone);
-            }
+            self.withdraw(&is_gone);
             for own in self.uncommitted.evict(0, is_gone) {
                 self.release(&own, out);
             }

@@ -156,7 +156,7 @@ impl<T> Uncommitted<T> {
         std::mem::take(&mut self.proposals).into_values().collect()
     }
 
-    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut OwnProposal<T>> {
+    pub(super) fn all_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut OwnProposal<T>> {
         self.proposals.values_mut()
     }
 
@@ -268,10 +268,12 @@ impl<T> Uncommitted<T> {
 
     /// Evicts proposals from memory, starting at number `from`. A proposal is evicted if it is
     /// spooled, has not been sent to the leader, and its senders have been answered or are gone.
+    /// It stays if the spool lacks one of its batches.
     #[must_use]
     pub(super) fn evict(&mut self, from: u64, is_gone: impl Fn(&T) -> bool) -> Vec<OwnProposal<T>> {
         let is_answered = |sender: &Sender<T>| sender.ticket.as_ref().is_none_or(&is_gone);
-        let is_done = |own: &OwnProposal<T>| own.senders.iter().all(is_answered);
+        let is_done =
+            |own: &OwnProposal<T>| own.senders.iter().all(is_answered) && !own.has_withdrawable();
         let unsent = from.max(self.sent + 1)..=self.spooled;
         let done = |number: &u64, own: &mut OwnProposal<T>| unsent.contains(number) && is_done(own);
         let evicted: Vec<_> = self

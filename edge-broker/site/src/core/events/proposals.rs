@@ -73,7 +73,7 @@ impl<T> SiteCore<T> {
                 .is_some_and(|at| at <= now.mono_ms)
         {
             if !self.leads() {
-                self.appender.cut_proposal(now, &self.replica, &self.disk);
+                self.appender.cut_proposals(now, &self.replica, &self.disk);
             } else if !self.propose_waiting(now) {
                 return;
             }
@@ -96,7 +96,7 @@ impl<T> SiteCore<T> {
         let has_more = has_entries || appender.has_queued();
         if has_more && !appender.uncommitted().has_next() {
             let bytes_max = appender.compress_bytes_max(now, replica, &mut self.disk);
-            if appender.cut_proposal_within(now, bytes_max, replica, &self.disk) {
+            if appender.cut_proposals_within(now, bytes_max, replica, &self.disk) {
                 out.note_full_frame();
             }
         }

@@ -139,7 +139,7 @@ impl<T> Proposer<T> {
         let time = self
             .site_clock
             .time_of_frame(now, consensus.term(), replica);
-        let data = encode(&time, proposal, entries, batches);
+        let data = encode(&time, proposal, entries, batches, replica);
         let (frame_bytes, topics) = (data.len(), Vec::new());
         let at = consensus.propose_to_raft(data)?;
         self.site_clock.note_proposed(&time);
@@ -233,7 +233,7 @@ impl<T> Proposer<T> {
         let time = self
             .site_clock
             .time_of_frame(now, consensus.term(), replica);
-        let data = encode(&time, &proposal, entries.iter(), &[]);
+        let data = encode(&time, &proposal, entries.iter(), &[], replica);
         let is_accepted = consensus.propose_to_raft(data).is_some();
         if is_accepted {
             self.site_clock.note_proposed(&time);
@@ -286,6 +286,7 @@ fn encode<'c>(
     proposal: &Proposal,
     entries: impl Iterator<Item = &'c Control>,
     batches: &[(TopicPartition, RecordBatch)],
+    replica: &Replica,
 ) -> Bytes {
     let header = FrameHeader {
         level: FRAME_LEVEL,
@@ -298,7 +299,7 @@ fn encode<'c>(
     };
     let bytes = batches.iter().map(|(_, batch)| batch.bytes().len() + 32);
     let mut frame = FrameBuilder::with_capacity(&header, bytes.sum::<usize>() + 64);
-    for entry in time.entries(proposal) {
+    for entry in time.entries(proposal, replica) {
         frame.push_control(&entry.encode());
     }
     entries.for_each(|entry| frame.push_control(&entry.encode()));

@@ -5,17 +5,14 @@
 //! continues from the time in the log. It is only set back to a trusted date, and the log records
 //! that step.
 
-use crate::core::Replica;
+use crate::core::{AWAY_MS, Replica};
 use crate::model::age::Moment;
-use crate::model::arrival::Late;
+use crate::model::arrival::{LATE_MS, Late};
 use crate::model::{ClockTrust, Control, Level, Now, Proposal};
 
 /// How far site time may be ahead of the wall clock before it is set back. The clocks of two
 /// gateways always differ a little.
 const AHEAD_MS_MAX: i64 = 2000;
-
-/// A frame is late if its requests arrived more than this before it.
-const LATE_MS: i64 = 100;
 
 /// The clock of this gateway's frames.
 #[derive(Default)]
@@ -135,35 +132,51 @@ impl SiteClock {
 
 impl FrameTime {
     /// Returns the control entries that record this time. They come first in the proposal's frame.
-    pub fn entries(&self, proposal: &Proposal) -> impl Iterator<Item = Control> {
+    pub fn entries(&self, proposal: &Proposal, replica: &Replica) -> impl Iterator<Item = Control> {
         let FrameTime { at, idle_ms, .. } = *self;
         let submitted = (at != proposal.built_at()).then_some(Control::HandedIn { at });
         let resumed = (idle_ms > 0).then_some(Control::Resumed { idle_ms });
         let by_ms = self.set_back_ms;
         let set_back = (by_ms > 0).then_some(Control::SetBack { by_ms });
-        let late = self.lateness(proposal).map(Control::Late);
+        let late = self.lateness(proposal, replica).map(Control::Late);
         let entries = [submitted, resumed, set_back, late].into_iter().flatten();
         entries.filter(|entry| entry.level() <= self.level)
     }
 
     /// The mark for the frame of a proposal whose requests have waited.
-    fn lateness(&self, proposal: &Proposal) -> Option<Late> {
+    fn lateness(&self, proposal: &Proposal, replica: &Replica) -> Option<Late> {
         let arrival = proposal.arrival?;
-        let mut accepted_ms = arrival.site_ms;
+        let in_queue_ms = proposal.boot_ms.saturating_sub(arrival.boot_ms);
+        let at_leader_ms = proposal.received_ms.map_or(0, |ms| self.at.boot_ms - ms);
+        let waited_ms = arrival.waited_ms.unwrap_or(in_queue_ms) + at_leader_ms;
+        let latest_ms = self.monotonic_ms.saturating_sub_unsigned(waited_ms);
         // The gateway's estimate is the better one, because the proposal can wait on its way, too.
         // But it knows nothing of the time for which the gateway was down, or of a new date.
-        if let Some(waited_ms) = arrival.waited_ms {
-            let by_wait_ms = self.monotonic_ms.saturating_sub_unsigned(waited_ms);
-            if !arrival.is_exact || (accepted_ms..=by_wait_ms).contains(&self.jumped_to_ms) {
-                accepted_ms = accepted_ms.max(by_wait_ms);
-            }
+        let is_outdated =
+            !arrival.is_exact || (arrival.site_ms..=latest_ms).contains(&self.jumped_to_ms);
+        let has_rebooted = arrival.waited_ms.is_none() && proposal.left_spool_ms.is_some();
+        let accepted_ms = if is_outdated && !has_rebooted {
+            latest_ms
+        } else {
+            arrival.site_ms.min(latest_ms)
+        };
+        let late_by_ms = u64::try_from(self.monotonic_ms.saturating_sub(accepted_ms)).ok()?;
+        if late_by_ms <= LATE_MS {
+            return None;
         }
-        let late = Late {
+        // The gateway has spooled a proposal that was this long on its way, and could not say so.
+        let since_cut_ms = late_by_ms.saturating_sub(in_queue_ms);
+        let is_held_up = since_cut_ms > replica.config.site.spool_after_ms.max(AWAY_MS);
+        let clocks = &replica.state.clocks;
+        let shown_ms = || clocks.shown_ms(proposal.boot_id, proposal.boot_ms + since_cut_ms);
+        let its_wall_ms = proposal
+            .left_spool_ms
+            .or_else(|| is_held_up.then(shown_ms)?);
+        Some(Late {
             proposal: proposal.number,
             seen: arrival.seen,
             accepted_ms,
-            clock_behind_ms: (proposal.left_spool_ms).map(|it| self.wall_ms.saturating_sub(it)),
-        };
-        (self.monotonic_ms.saturating_sub(accepted_ms) > LATE_MS).then_some(late)
+            clock_behind_ms: its_wall_ms.map(|it| self.wall_ms.saturating_sub(it)),
+        })
     }
 }

@@ -18,6 +18,7 @@ use edge_log::FrameHeader;
 
 use super::Leader;
 use crate::core::{Consensus, Outbox, PeerMessage, Replica};
+use crate::model::arrival::{Arrival, LATE_MS};
 use crate::model::{ApplyError, Now, Proposal, node_id};
 
 /// The limit for proposals that come before a new leader is ready for them.
@@ -25,6 +26,9 @@ const EARLY_BYTES_MAX: usize = 4 << 20;
 
 /// A proposal that was on its way for longer than this has outlasted an outage of its link.
 const HELD_UP_MS: i64 = 1500;
+
+/// The proposals of one cut arrive within this time. They have to share a sync.
+const REST_MS: u64 = 3;
 
 #[derive(Default)]
 pub(super) struct Submissions {
@@ -62,10 +66,14 @@ impl Submissions {
         accepted.max(first_unlogged.saturating_sub(1))
     }
 
-    pub(super) fn push(&mut self, now_ms: u64, proposal: Proposal, bytes: usize) {
+    pub(super) fn push(&mut self, now_ms: u64, mut proposal: Proposal, bytes: usize) {
+        proposal.received_ms = Some(now_ms);
         self.last.insert(proposal.store_id, proposal.number);
         self.bytes += bytes;
-        self.since_ms.get_or_insert(now_ms);
+        let has_waited = |it: Arrival| it.boot_ms + LATE_MS < proposal.boot_ms;
+        let may_have_more = proposal.arrival.is_some_and(has_waited);
+        let due_ms = now_ms + if may_have_more { REST_MS } else { 0 };
+        self.since_ms = Some(self.since_ms.map_or(due_ms, |ms| ms.min(due_ms)));
         self.queue.push_back((proposal, bytes));
     }
 

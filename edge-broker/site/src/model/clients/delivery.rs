@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! acknowledged   the client has the later messages, although an open one holds the position
-//! ended          filters that were given up while their messages waited
+//! ended          filters that were given up while their messages waited, or were stored late
 //! receipts       the client has these messages from a spool, before they are in the log
 //! resent         a gateway that was cut off has sent it old messages, perhaps after newer ones
 //! ```
@@ -36,7 +36,7 @@ pub struct Acknowledged {
     pub open: Vec<LogPosition>,
 }
 
-/// A subscription that a session has given up.
+/// A subscription that a session has given up, or the start of one that was stored late.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedFilter {
     /// The topic filter.
@@ -45,6 +45,9 @@ pub struct EndedFilter {
     pub subscribed: Subscribed,
     /// The frame in which it ended.
     pub until: u64,
+    /// Its last frame, if that is before `until`. It is stored from level 12 on.
+    #[serde(skip)]
+    pub last: Option<u64>,
 }
 
 /// Proposals whose messages a client has acknowledged while they were in a spool.
@@ -138,6 +141,14 @@ pub enum DeliveryChange {
     },
     /// The client has the newest messages after the [`Resent`] that was noted in this frame.
     Corrected(u64),
+    /// The client made a subscription while its gateway was cut off, and is owed these frames from
+    /// before the one that stores it.
+    Began {
+        /// The topic filter.
+        filter: String,
+        /// The frames, which are all of other gateways.
+        frames: RangeInclusive<u64>,
+    },
 }
 
 /// What is known about the deliveries to one session.
@@ -155,10 +166,12 @@ pub struct Deliveries {
 
 /// The frame of a [`DeliveryChange`].
 #[derive(Clone, Copy)]
-pub(crate) struct ChangeFrame {
+pub struct ChangeFrame {
     /// The store id of the proposing gateway.
     pub by: u64,
+    /// Its index.
     pub index: u64,
+    /// Its site time.
     pub site_ms: i64,
     /// The site time at which the gateway accepted the change.
     pub accepted_ms: i64,
@@ -244,6 +257,22 @@ impl ClientSession {
         *bytes += self.deliveries_bytes();
     }
 
+    /// Gives a subscription some earlier frames, as if it had replaced one with the same filter.
+    fn begin_earlier(&mut self, bytes: &mut usize, filter: String, frames: RangeInclusive<u64>) {
+        let stored = self.subscriptions.get(&filter);
+        let Some(&stored) = stored.filter(|it| (1..=it.since).contains(frames.start())) else {
+            return;
+        };
+        let since = frames.start() - 1;
+        let ended = EndedFilter {
+            filter,
+            subscribed: Subscribed { since, ..stored },
+            until: stored.since,
+            last: Some(stored.since.min(*frames.end())),
+        };
+        self.change_deliveries(bytes, |all| all.add_ended(ended));
+    }
+
     pub(super) fn deliveries_bytes(&self) -> usize {
         self.deliveries.as_deref().map_or(0, Deliveries::held_bytes)
     }
@@ -251,12 +280,7 @@ impl ClientSession {
 
 impl Clients {
     /// Applies a change, if the session exists and the proposing gateway may make it.
-    pub(crate) fn change_delivery(
-        &mut self,
-        client: &str,
-        change: DeliveryChange,
-        frame: ChangeFrame,
-    ) {
+    pub fn change_delivery(&mut self, client: &str, change: DeliveryChange, frame: ChangeFrame) {
         let is_held = self.is_held_by(frame.by, client);
         let held_since = self.epoch_of(client).since;
         let Some(session) = self.by_id.get_mut(client).filter(|it| it.expiry_s > 0) else {
@@ -268,7 +292,7 @@ impl Clients {
                 let received_ms = frame.site_ms.saturating_sub_unsigned(age_ms);
                 let add = |all: &mut Deliveries| all.add_receipt(receipt, received_ms, frame.index);
                 session.change_deliveries(bytes, add);
-                self.last_stray = frame.index;
+                self.last_early_delivery = frame.index;
             }
             DeliveryChange::Resending {
                 frames,
@@ -288,7 +312,7 @@ impl Clients {
                     wills,
                 };
                 session.change_deliveries(bytes, |all| all.add_resent(resent));
-                self.last_stray = frame.index;
+                self.last_early_delivery = frame.index;
             }
             _ if !is_held => {}
             DeliveryChange::Acknowledged(acknowledged) => {
@@ -302,8 +326,12 @@ impl Clients {
                     filter,
                     subscribed,
                     until: frame.index,
+                    last: None,
                 };
                 session.change_deliveries(bytes, |all| all.add_ended(ended));
+            }
+            DeliveryChange::Began { filter, frames } => {
+                session.begin_earlier(bytes, filter, frames)
             }
             DeliveryChange::Corrected(noted_in) => session.change_deliveries(bytes, |all| {
                 all.resent.take_if(|it| it.noted_in <= noted_in);
@@ -324,8 +352,8 @@ impl Clients {
     }
 
     /// The last frame in which any session got a receipt or a [`Resent`].
-    pub fn last_stray(&self) -> u64 {
-        self.last_stray
+    pub fn last_early_delivery(&self) -> u64 {
+        self.last_early_delivery
     }
 
     /// The deliveries of all sessions that have any, for the stored form.
@@ -335,9 +363,27 @@ impl Clients {
             .collect()
     }
 
-    /// Restores what `deliveries` and `last_stray` have returned.
-    pub(crate) fn set_deliveries(&mut self, stored: Vec<(String, Deliveries)>, last_stray: u64) {
-        self.last_stray = last_stray;
+    /// The last frames of all ended filters in their order, for the stored form.
+    pub(crate) fn last_frames(&self) -> Vec<Option<u64>> {
+        let all = self.by_id.values().flat_map(|it| &it.deliveries);
+        all.flat_map(|it| &it.ended).map(|it| it.last).collect()
+    }
+
+    /// Restores what `last_frames` has returned.
+    pub(crate) fn set_last_frames(&mut self, frames: Vec<Option<u64>>) {
+        let all = self.by_id.values_mut().flat_map(|it| &mut it.deliveries);
+        for (ended, last) in all.flat_map(|it| &mut it.ended).zip(frames) {
+            ended.last = last;
+        }
+    }
+
+    /// Restores what `deliveries` and `last_early_delivery` have returned.
+    pub(crate) fn set_deliveries(
+        &mut self,
+        stored: Vec<(String, Deliveries)>,
+        last_early_delivery: u64,
+    ) {
+        self.last_early_delivery = last_early_delivery;
         for (client, deliveries) in stored {
             if let Some(session) = self.by_id.get_mut(&client) {
                 session.change_deliveries(&mut self.session_bytes, |all| *all = deliveries);
@@ -350,6 +396,7 @@ impl Clients {
 mod tests {
     use super::*;
     use crate::model::clients::ClientChange;
+    use crate::model::{Level, State};
 
     const A: u64 = 1;
     const B: u64 = 2;
@@ -403,6 +450,29 @@ mod tests {
         assert!(clients.held_bytes() > before);
         pass(&mut clients, 32, 0);
         assert_eq!(clients.held_bytes(), before);
+    }
+
+    #[test]
+    fn a_subscription_that_was_stored_late_keeps_its_earlier_frames_in_a_checkpoint() {
+        let mut state = State::default();
+        (state.level, state.clients) = (Level::NEWEST, moved());
+        for frames in [2..=3, 6..=9] {
+            let filter = "gate".to_owned();
+            change(
+                &mut state.clients,
+                B,
+                31,
+                DeliveryChange::Began { filter, frames },
+            );
+        }
+        let stored = State::decode(&state.encode()).unwrap();
+        let [began] = &deliveries(&stored.clients).ended[..] else {
+            panic!("the frames after the subscription are its own anyway");
+        };
+        assert_eq!(
+            (began.subscribed.since, began.last, began.until),
+            (1, Some(3), 5)
+        );
     }
 
     #[test]

@@ -122,6 +122,14 @@ impl Clients {
         self.epochs.get(client).unwrap_or_default()
     }
 
+    /// The gateway that has a client's session, or at which it has ended after a move. Only that
+    /// one can send the client's will.
+    pub fn gateway_of(&self, client: &str) -> Option<u64> {
+        let ended = || self.epochs.ended.get(client).map(|(gateway, _)| *gateway);
+        let gateway = self.by_id.get(client).map(|session| session.gateway);
+        gateway.or_else(ended)
+    }
+
     /// Whether the session exists and the gateway `by` may change it.
     pub(crate) fn is_held_by(&self, by: u64, client: &str) -> bool {
         let session = self.by_id.get(client);
@@ -144,9 +152,7 @@ impl Clients {
     pub(crate) fn admits(&self, by: u64, client: &str, change: &ClientChange) -> bool {
         let session = self.by_id.get(client);
         let is_current = |seen: u64| {
-            let ended = || self.epochs.ended.get(client).map(|(gateway, _)| *gateway);
-            let gateway = session.map(|session| session.gateway).or_else(ended);
-            gateway == Some(by) || self.epoch_of(client).claimed <= seen
+            self.gateway_of(client) == Some(by) || self.epoch_of(client).claimed <= seen
         };
         match *change {
             ClientChange::Claimed { seen, start, .. } => {
@@ -164,8 +170,8 @@ impl Clients {
         }
     }
 
-    /// Like [`Clients::change_by`], in a site that keeps epochs.
-    pub(crate) fn change_in_epoch(
+    /// Applies the changes that the gateway `by` may make, in a site that keeps epochs.
+    pub fn change_in_epoch(
         &mut self,
         by: u64,
         client: &str,

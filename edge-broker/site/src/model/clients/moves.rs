@@ -35,7 +35,7 @@ pub enum SessionMove {
 
 /// A session's move together with its client, addressed to one gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MoveNotice {
+pub struct MoveNotice {
     /// Store id of the gateway.
     pub(crate) gateway: u64,
     pub(crate) client: String,

@@ -227,6 +227,29 @@ fn boots_that_were_ahead_are_corrected_by_the_next_one_that_is_not() {
     assert_eq!(gateway.corrected(2, TODAY + 90_010), TODAY + 90_010);
 }
 
+#[test]
+fn a_boot_that_was_never_confirmed_does_not_move_a_confirmed_one() {
+    let gateway = Gateway::default().boots().clock(0, 0, Unset).appends(500);
+    let gateway = gateway.boots().clock(0, TODAY, Right).appends(1_000);
+    let gateway = gateway.boots().clock(0, TODAY - 720 * HOUR, Unsynced);
+    let gateway = gateway.appends(2_000);
+    let gateway = gateway.boots().clock(0, TODAY + 2 * HOUR, Right);
+    assert_eq!(gateway.corrected(1, TODAY + 1_000), TODAY + 1_000);
+    assert_eq!(gateway.corrected(0, 500), TODAY);
+}
+
+#[test]
+fn a_confirmed_boot_corrects_one_that_was_ahead_across_an_unconfirmed_one() {
+    let gateway = Gateway::default().boots();
+    let gateway = gateway.clock(0, TODAY + 9 * HOUR, Right).appends(1_000);
+    let gateway = gateway.boots().clock(0, TODAY - 720 * HOUR, Unsynced);
+    let gateway = gateway.appends(2_000).boots().clock(0, TODAY, Right);
+    assert_eq!(
+        gateway.corrected(0, TODAY + 9 * HOUR + 1_000),
+        TODAY - 2_000
+    );
+}
+
 /// A machine that saves the time each hour begins with an old one after a power cut.
 #[test]
 fn a_boot_that_begins_up_to_an_hour_too_early_says_nothing_about_the_one_before() {

@@ -40,6 +40,7 @@ fn proposal() -> Proposal {
         }],
         requests: vec![request],
         left_spool_ms: Some(11),
+        received_ms: None,
         arrival: Some(Arrival {
             seen: 12,
             site_ms: 13,

@@ -80,8 +80,11 @@ impl Serialize for Parts<'_> {
             out.serialize_element(state.resend())?;
         }
         if state.level >= Level::DELIVERIES {
-            out.serialize_element(&(clients.deliveries(), clients.last_stray()))?;
+            out.serialize_element(&(clients.deliveries(), clients.last_early_delivery()))?;
             out.serialize_element(&state.holes.kept_from)?;
+        }
+        if state.level >= Level::TWELFTH {
+            out.serialize_element(&clients.last_frames())?;
         }
         out.end()
     }
@@ -131,9 +134,12 @@ impl State {
         state.sessions.jumps = take_or_default(&mut rest)?;
         (state.ledger.cursors.late, state.ages.set_back) = take_or_default(&mut rest)?;
         state.ledger.cursors.resend = take_or_default(&mut rest)?;
-        let (deliveries, last_stray) = take_or_default(&mut rest)?;
-        state.clients.set_deliveries(deliveries, last_stray);
+        let (deliveries, last_early_delivery) = take_or_default(&mut rest)?;
+        state
+            .clients
+            .set_deliveries(deliveries, last_early_delivery);
         state.holes.kept_from = take_or_default(&mut rest)?;
+        state.clients.set_last_frames(take_or_default(&mut rest)?);
         for (topic, topic_settings) in state.topics.values_mut().zip(topic_settings) {
             topic.config.given = topic_settings;
         }

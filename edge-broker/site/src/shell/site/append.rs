@@ -1,9 +1,12 @@
 //! The methods through which the doors submit records to the site's inbox.
 
+use std::time::Duration;
+
 use super::Site;
 use crate::model::append::Urgency;
 use crate::model::{AckLevel, AppendRequest, Refused, TryAppendError};
 use crate::shell::inbox::Linger;
+use crate::shell::site_thread::read_clocks;
 use crate::shell::ticket::Ticket;
 
 impl Site {
@@ -33,6 +36,12 @@ impl Site {
             is_deferred: true,
         };
         self.shared().inbox.try_enter(request, linger)
+    }
+
+    /// Makes a request count as accepted `age` ago, when a stall began in which it was not read.
+    pub fn backdate(&self, request: &mut AppendRequest, age: Duration) {
+        let age_ms = age.as_millis().min(i32::MAX as u128 / 2) as u64;
+        request.note_stalled(read_clocks().mono_ms.saturating_sub(age_ms));
     }
 
     /// Submits all deferred requests together.

@@ -313,6 +313,7 @@ mod tests {
             requests: vec![request.clone(); 2],
             left_spool_ms: None,
             arrival: None,
+            received_ms: None,
         };
         for count in [2, 3] {
             let dir = folder.path().join(count.to_string());

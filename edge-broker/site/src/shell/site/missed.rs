@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::Site;
 use crate::model::age::Ages;
+use crate::model::clients::{ClientChange, DeliveryChange};
 use crate::model::committed_frame::CommittedFrame;
 use crate::model::{AckLevel, AppendRequest, Change, Control, FrameReadError, Refused};
 use crate::shell::site_thread::read_clocks;
@@ -159,6 +160,39 @@ impl Site {
         }
         found.resize(moments.len(), last);
         found
+    }
+
+    /// Stores the starts of subscriptions that were made during a separation, so that they outlast
+    /// a restart or a move. Each has a client, a filter, and the frame after which it began.
+    ///
+    /// This gateway's own frames before the one with the subscription are older than that. So the
+    /// subscription is owed the frames up to the first of them.
+    pub async fn store_starts(&self, trip: &RoundTrip, mut starts: Vec<(String, String, u64)>) {
+        starts.sort_unstable_by_key(|(.., after)| *after);
+        let mut own_frame = 0;
+        for (client, filter, after) in starts {
+            if own_frame <= after {
+                own_frame = self.own_frame_after(after, trip.committed).await;
+            }
+            let frames = after + 1..=own_frame - 1;
+            if !frames.is_empty() {
+                let began = DeliveryChange::Began { filter, frames };
+                self.note_client(&client, ClientChange::Delivery(began));
+            }
+        }
+    }
+
+    /// This gateway's first frame with records after `after`, or else the one that follows `last`.
+    async fn own_frame_after(&self, after: u64, last: u64) -> u64 {
+        let mut frames = self.frames(Some(after + 1));
+        while frames.next_index() <= last {
+            match frames.next_committed().await {
+                Ok(Some(frame)) if frame.gateway == self.store_id() => return frame.index,
+                Ok(Some(_)) | Err(FrameReadError::Gone { .. }) => smol::future::yield_now().await,
+                _ => break,
+            }
+        }
+        frames.next_index()
     }
 
     /// How old a frame was at the end of a round trip.

@@ -113,6 +113,22 @@ impl Site {
         heard.unwrap_or(shared.listens_since).elapsed()
     }
 
+    /// Whether no other gateway has been silent for this long.
+    pub fn has_heard_all_within(&self, time: Duration) -> bool {
+        let (members, own) = (self.members(), self.store_id());
+        (members.list.keys()).all(|id| *id == own || self.silent_for(*id) < time)
+    }
+
+    /// Whether this gateway belongs to a founded site, so that others may own MQTT sessions too.
+    pub fn is_founded(&self) -> bool {
+        !self.members().list.is_empty()
+    }
+
+    /// Whether the site has other gateways.
+    pub fn has_peers(&self) -> bool {
+        self.members().list.len() > 1
+    }
+
     /// Returns a watch for MQTT sessions that move between this gateway and others.
     pub fn watch_sessions(&self) -> SessionsWatch {
         SessionsWatch {

@@ -185,10 +185,10 @@ impl Slot {
         View {
             seen: state.applied_index,
             site_ms: 0,
-            has_epochs: true,
             logged: Logged::of(state, &name, gateway.id()),
             basis: self.copy.as_ref().map(|copy| copy.basis),
             claim: self.claim(),
+            was_asked_for: false,
         }
     }
 

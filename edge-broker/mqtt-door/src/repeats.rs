@@ -10,7 +10,7 @@ use edge_site::state::Resent;
 use smol::channel::Sender;
 
 use crate::digest::Digest;
-use crate::position::owed::Doubt;
+use crate::separation::session::PendingRepeat;
 
 /// The requests that wait for a pass over the log. A connection has one at most.
 pub(crate) type SearchRequests = Mutex<Waiting>;
@@ -23,8 +23,8 @@ pub(crate) struct Waiting {
 
 pub(crate) struct SearchRequest {
     pub(crate) session: u64,
-    /// The doubts, by topic.
-    pub(crate) doubts: Vec<(Digest, Doubt)>,
+    /// The pending repeats, by topic.
+    pub(crate) pending: Vec<(Digest, PendingRepeat)>,
     /// Resent messages whose topics are wanted, and the frame at which to begin.
     pub(crate) resent: Option<(Resent, u64)>,
     pub(crate) answer: Sender<Findings>,
@@ -33,14 +33,14 @@ pub(crate) struct SearchRequest {
 /// The answer to a request.
 #[derive(Default)]
 pub(crate) struct Findings {
-    /// Each doubt, with the position of the message that the client is owed.
-    pub(crate) doubts: Vec<(DoubtId, Option<LogPosition>)>,
+    /// Each pending repeat, with the position of the message that the client is owed.
+    pub(crate) pending: Vec<(RepeatId, Option<LogPosition>)>,
     pub(crate) resent: Option<ResentTopics>,
 }
 
-/// Names one doubt of a session.
+/// Names one pending repeat of a session.
 #[derive(Clone, Copy)]
-pub(crate) struct DoubtId {
+pub(crate) struct RepeatId {
     pub(crate) topic: Digest,
     pub(crate) number: u64,
 }

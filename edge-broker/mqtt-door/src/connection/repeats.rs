@@ -3,8 +3,8 @@
 //! ```text
 //! wait for the end of the older messages ─▶ search the log ─▶ read and send, frame by frame
 //! ```
-//! The core `position::owed` keeps the doubts. All other messages go on meanwhile, and each one
-//! makes the search for its topic void.
+//! The core `separation::session` keeps the pending repeats. All other messages go on meanwhile,
+//! and each one makes the search for its topic void.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::pin::Pin;
@@ -23,8 +23,8 @@ use crate::digest::Digest;
 use crate::message::{Delivery, Lease, string};
 use crate::payloads::Shortage;
 use crate::position::is_retained;
-use crate::position::owed::{Cause, Owed};
-use crate::search::{DoubtId, Findings};
+use crate::repeats::{Findings, RepeatId};
+use crate::separation::session::{Cause, PendingRepeats};
 use crate::subscription::mailbox::Contents;
 
 /// A run of older messages is over when none has come for this long.
@@ -34,17 +34,17 @@ const PAUSES_MAX: u32 = 100;
 /// How often a session checks whether its claim is confirmed.
 const CLAIM_POLL: Duration = Duration::from_secs(1);
 
-/// The work of a connection while its session has doubts.
+/// The work of a connection while its session has pending repeats.
 pub(super) struct Repeater {
     step: Step,
     /// The newest messages that were sent, and whose acknowledgements are awaited.
-    in_flight: Vec<(DoubtId, Arc<Lease>)>,
+    in_flight: Vec<(RepeatId, Arc<Lease>)>,
 }
 
 enum Step {
     Waiting {
         timer: Timer,
-        /// The version of the doubts when the timer was set.
+        /// The version of the pending repeats when the timer was set.
         version: u64,
         pauses: u32,
     },
@@ -55,18 +55,18 @@ enum Step {
 /// The messages that a search has found to be owed.
 #[derive(Default)]
 struct Sending {
-    unread: BTreeMap<LogPosition, DoubtId>,
-    reading: Option<(Vec<DoubtId>, Task<Read>)>,
-    found: VecDeque<(DoubtId, Delivery)>,
+    unread: BTreeMap<LogPosition, RepeatId>,
+    reading: Option<(Vec<RepeatId>, Task<Read>)>,
+    found: VecDeque<(RepeatId, Delivery)>,
 }
 
-type Read = Result<Vec<(DoubtId, Delivery)>, FrameReadError>;
+type Read = Result<Vec<(RepeatId, Delivery)>, FrameReadError>;
 
 impl Step {
-    fn waiting(owed: &Owed) -> Step {
+    fn waiting(repeats: &PendingRepeats) -> Step {
         Step::Waiting {
             timer: Timer::after(PAUSE),
-            version: owed.version(),
+            version: repeats.version(),
             pauses: 0,
         }
     }
@@ -74,26 +74,26 @@ impl Step {
 
 impl Repeater {
     pub(super) fn held_bytes(&self) -> usize {
-        let in_flight = self.in_flight.capacity() * size_of::<(DoubtId, Arc<Lease>)>();
+        let in_flight = self.in_flight.capacity() * size_of::<(RepeatId, Arc<Lease>)>();
         let Step::Sending(sending) = &self.step else {
             return in_flight;
         };
         let found = sending.found.iter().map(|(_, it)| it.own_bytes());
         in_flight
-            + sending.unread.len() * size_of::<(LogPosition, DoubtId)>()
+            + sending.unread.len() * size_of::<(LogPosition, RepeatId)>()
             + found.sum::<usize>()
     }
 }
 
 impl<S> Connection<S> {
-    /// Settles the doubts whose newest messages the client has acknowledged.
+    /// Settles the pending repeats whose newest messages the client has acknowledged.
     pub(super) fn settle_answered(&mut self) {
         let Some(repeater) = &mut self.repeater else {
             return;
         };
-        let owed = self.protocol.owed();
-        for (doubt, _) in repeater.in_flight.extract_if(.., |it| it.1.is_done()) {
-            owed.handle_settled(doubt.topic, doubt.number);
+        let repeats = self.protocol.repeats();
+        for (repeat, _) in repeater.in_flight.extract_if(.., |it| it.1.is_done()) {
+            repeats.handle_settled(repeat.topic, repeat.number);
         }
     }
 }
@@ -102,34 +102,30 @@ impl<S: Transport> Connection<S> {
     /// Takes note of a message that the client has been sent, now or on an earlier connection.
     #[inline]
     pub(super) fn note_sent(&mut self, mail: &Delivery) {
-        if mail.message.late.is_some() || self.protocol.session().owed.is_some() {
-            self.note_sent_in_doubt(mail);
+        if mail.message.late.is_some() || self.protocol.session().repeats.is_some() {
+            self.note_sent_out_of_order(mail);
         }
     }
 
     #[cold]
-    fn note_sent_in_doubt(&mut self, mail: &Delivery) {
-        if mail.is_job {
+    fn note_sent_out_of_order(&mut self, mail: &Delivery) {
+        let publish = &mail.message.publish;
+        let late = mail.message.late.as_deref();
+        // After a slow commit, only a retained message is ever repeated.
+        let may_repeat = self.protocol.session().repeats.is_some()
+            || late.is_some_and(|late| late.is_after_separation)
+            || self.hub.retained.index().newest(&publish.topic).is_some();
+        if mail.is_job || !may_repeat {
             return;
         }
-        let publish = &mail.message.publish;
         let topic = Digest::of(&publish.topic);
-        if let Some(late) = &mail.message.late {
-            let cause = self.cause(late.frame, mail);
-            let payload = Digest::of(&publish.payload);
-            self.protocol.owed().handle_late(topic, payload, cause);
+        if let Some(late) = late {
+            let mut cause = self.cause(late.frame, mail);
+            cause.is_in_log = mail.position.is_some();
+            (self.protocol.repeats()).handle_late(topic, Digest::of(&publish.payload), cause);
         } else {
             let position = mail.position.filter(|at| !is_retained(*at));
-            (self.protocol.owed()).handle_in_order(topic, position.map(|at| at.frame));
-        }
-    }
-
-    /// Takes note if a retained value from the log follows one from the spool. After a restart, the
-    /// spooled one can turn out to be the newer one when it enters the log.
-    pub(super) fn note_retained_value(&self, mail: &Delivery) {
-        let topic = &mail.message.publish.topic;
-        if self.hub.spool.is_ahead() && self.hub.retained.index().outdated_in(topic).is_some() {
-            (self.mailbox.lock()).change_known(|known| known.has_replaced_spooled = true);
+            (self.protocol.repeats()).handle_in_order(topic, position.map(|at| at.frame));
         }
     }
 
@@ -140,56 +136,43 @@ impl<S: Transport> Connection<S> {
             return false;
         };
         let own = self.hub.site.store_id();
-        let Some(detour) = contents.detour_of(mail, own, self.mailbox.filters()) else {
+        let Some(early) = contents.early_delivery_of(mail, own, self.mailbox.filters()) else {
             return false;
         };
         let topic = Digest::of(&mail.message.publish.topic);
         let cause = self.cause(position.frame, mail);
-        self.protocol.owed().handle_skipped(topic, detour, cause);
+        self.protocol.repeats().handle_skipped(topic, early, cause);
         true
     }
 
     fn cause(&self, frame: u64, mail: &Delivery) -> Cause {
-        let first = mail
-            .message
-            .late
-            .as_ref()
-            .map_or(frame, |late| late.seen + 1);
-        // A session that reads a frame again has had later ones, too.
-        let last = frame.max(self.protocol.session().outbox.last_frame());
-        Cause {
-            frame,
-            frames: first..=last,
-            is_in_log: mail.position.is_some(),
-        }
+        let last_frame = self.protocol.session().outbox.last_frame();
+        Cause::new(frame, mail.message.late.as_deref(), last_frame)
     }
 
-    /// Whether other messages have to wait, because the session has too many doubts.
+    /// Whether other messages have to wait, because the session has too many pending repeats.
     #[inline]
-    pub(super) fn has_too_many_doubts(&self) -> bool {
-        self.protocol
-            .session()
-            .owed
-            .as_deref()
-            .is_some_and(Owed::is_full)
+    pub(super) fn has_too_many_repeats(&self) -> bool {
+        (self.protocol.session().repeats.as_deref()).is_some_and(PendingRepeats::is_full)
     }
 
-    /// Takes the next steps towards settling the session's doubts. Returns whether it took any.
+    /// Takes the next steps towards settling the session's pending repeats. Returns whether it took
+    /// any.
     #[inline]
-    pub(super) fn poll_owed(&mut self, cx: &mut Context) -> bool {
-        self.protocol.session().owed.is_some() && self.poll_doubts(cx)
+    pub(super) fn poll_repeats(&mut self, cx: &mut Context) -> bool {
+        self.protocol.session().repeats.is_some() && self.poll_pending(cx)
     }
 
     #[cold]
-    fn poll_doubts(&mut self, cx: &mut Context) -> bool {
+    fn poll_pending(&mut self, cx: &mut Context) -> bool {
         self.settle_answered();
-        let owed = self.protocol.owed();
+        let repeats = self.protocol.repeats();
         let mut repeater = self.repeater.take().unwrap_or_else(|| {
-            let (step, in_flight) = (Step::waiting(owed), Vec::new());
+            let (step, in_flight) = (Step::waiting(repeats), Vec::new());
             Box::new(Repeater { step, in_flight })
         });
-        if owed.is_empty() {
-            self.protocol.forget_owed();
+        if repeats.is_empty() {
+            self.protocol.forget_repeats();
             return true;
         }
         let mut progress = false;
@@ -209,13 +192,10 @@ impl<S: Transport> Connection<S> {
             } => {
                 ready!(Pin::new(&mut *timer).poll(cx));
                 *pauses += 1;
-                let now = self.protocol.owed().version();
+                let now = self.protocol.repeats().version();
                 let has_paused = std::mem::replace(version, now) == now && !self.has_waiting();
-                timer.set_after(if self.is_confirmed() {
-                    PAUSE
-                } else {
-                    CLAIM_POLL
-                });
+                let pause = self.is_confirmed().then_some(PAUSE);
+                timer.set_after(pause.unwrap_or(CLAIM_POLL));
                 self.begin_search(has_paused || *pauses >= PAUSES_MAX)
             }
             Step::Searching(search) => {
@@ -224,7 +204,7 @@ impl<S: Transport> Connection<S> {
             }
             Step::Sending(sending) => {
                 let is_done = ready!(self.poll_sending(sending, &mut repeater.in_flight, cx));
-                is_done.then(|| Step::waiting(self.protocol.owed()))
+                is_done.then(|| Step::waiting(self.protocol.repeats()))
             }
         };
         if let Some(next) = next {
@@ -238,7 +218,7 @@ impl<S: Transport> Connection<S> {
         let contents = self.mailbox.lock();
         let is_spooled = contents.has_taken_after(self.hub.spool.logged());
         let is_due = self.catch_up.is_some() || contents.queued() > 0 || is_spooled;
-        is_due && !self.has_too_many_doubts()
+        is_due && !self.has_too_many_repeats()
     }
 
     /// Whether this gateway knows how far the client has come. Otherwise the newest message of its
@@ -253,28 +233,29 @@ impl<S: Transport> Connection<S> {
         if !is_due || !self.is_confirmed() {
             return None;
         }
-        let owed = self.protocol.owed();
-        owed.advance();
-        if let Some(noted_in) = owed.poll_corrected() {
+        let repeats = self.protocol.repeats();
+        repeats.advance();
+        if let Some(noted_in) = repeats.poll_corrected() {
             let change = ClientChange::Delivery(DeliveryChange::Corrected(noted_in));
             (self.hub.site).note_client(&string(&self.mailbox.client_id), change);
         }
-        let has_work = owed.open().next().is_some() || owed.unread_resent().is_some();
-        has_work.then(|| Step::Searching(newest::request(&self.hub, self.mailbox.id, owed)))
+        let has_work = repeats.open().next().is_some() || repeats.unread_resent().is_some();
+        has_work.then(|| Step::Searching(newest::request(&self.hub, self.mailbox.id, repeats)))
     }
 
     fn handle_findings(&mut self, findings: Findings) -> Sending {
-        let owed = self.protocol.owed();
+        let repeats = self.protocol.repeats();
         let mut sending = Sending::default();
-        for (doubt, newest) in findings.doubts {
+        for (repeat, newest) in findings.pending {
             match newest {
-                Some(position) => _ = sending.unread.insert(position, doubt),
-                None => owed.handle_settled(doubt.topic, doubt.number),
+                Some(position) => _ = sending.unread.insert(position, repeat),
+                None => repeats.handle_settled(repeat.topic, repeat.number),
             }
         }
         if let Some(resent) = findings.resent {
             let sent_to = self.hub.subscriptions.dispatching();
-            owed.handle_resent_topics(resent.noted_in, resent.topics, resent.unread_from, sent_to);
+            let (noted_in, unread_from) = (resent.noted_in, resent.unread_from);
+            repeats.handle_resent_topics(noted_in, resent.topics, unread_from, sent_to);
         }
         sending
     }
@@ -283,19 +264,17 @@ impl<S: Transport> Connection<S> {
     fn poll_sending(
         &mut self,
         sending: &mut Sending,
-        in_flight: &mut Vec<(DoubtId, Arc<Lease>)>,
+        in_flight: &mut Vec<(RepeatId, Arc<Lease>)>,
         cx: &mut Context,
     ) -> Poll<bool> {
-        if let Some((doubts, read)) = &mut sending.reading {
-            // After an error the doubts stay open, and the next search tries again.
+        if let Some((pending, read)) = &mut sending.reading {
+            // After an error the pending repeats stay open, and the next search tries again.
             let Ok(found) = ready!(read.poll(cx)) else {
                 return Poll::Ready(true);
             };
             let topics: HashSet<Digest> = found.iter().map(|it| it.0.topic).collect();
-            for doubt in doubts.iter().filter(|it| !topics.contains(&it.topic)) {
-                self.protocol
-                    .owed()
-                    .handle_settled(doubt.topic, doubt.number);
+            for repeat in pending.iter().filter(|it| !topics.contains(&it.topic)) {
+                (self.protocol.repeats()).handle_settled(repeat.topic, repeat.number);
             }
             sending.found = found.into();
             sending.reading = None;
@@ -309,19 +288,22 @@ impl<S: Transport> Connection<S> {
         } else if let Some(frame) = sending.unread.keys().next().map(|at| at.frame) {
             let later = sending.unread.split_off(&LogPosition::start_of(frame + 1));
             let wanted = HashMap::from_iter(std::mem::replace(&mut sending.unread, later));
-            let doubts = wanted.values().copied().collect();
+            let pending = wanted.values().copied().collect();
             let read = newest::read(self.hub.clone(), self.mailbox.id, wanted);
-            sending.reading = Some((doubts, self.hub.read_in_turn(read)));
+            sending.reading = Some((pending, self.hub.read_in_turn(read)));
         } else {
             return Poll::Ready(true);
         }
         Poll::Ready(false)
     }
 
-    /// Sends the newest message of a doubt that is still open, and returns its lease. A repeat that
-    /// cannot be sent is no loss, so it is not counted.
-    fn repeat(&mut self, (doubt, mut mail): (DoubtId, Delivery)) -> Option<(DoubtId, Arc<Lease>)> {
-        if !self.protocol.owed().is_current(doubt.topic, doubt.number) {
+    /// Sends the newest message of a pending repeat that is still open, and returns its lease. A
+    /// repeat that cannot be sent is no loss, so it is not counted.
+    fn repeat(
+        &mut self,
+        (repeat, mut mail): (RepeatId, Delivery),
+    ) -> Option<(RepeatId, Arc<Lease>)> {
+        if !(self.protocol.repeats()).is_current(repeat.topic, repeat.number) {
             return None;
         }
         let hub = &self.hub;
@@ -339,7 +321,7 @@ impl<S: Transport> Connection<S> {
         if !is_valid || self.send(&mut mail).is_err() {
             lease.done();
         }
-        self.protocol.owed().handle_answered(doubt.topic);
-        Some((doubt, lease))
+        self.protocol.repeats().handle_answered(repeat.topic);
+        Some((repeat, lease))
     }
 }

@@ -1,13 +1,11 @@
-//! Corrects this gateway's subscribers after the leader has discarded a retained will.
+//! Sends this gateway's subscribers the retained message of a topic once more, at QoS 0.
 //!
 //! ```text
 //! log           online (at the partner)             the will is left out
 //! subscribers                            offline                           online
 //! ```
-//! They get a will before the leader has judged it if it has QoS 0 or waits in the spool. So that
-//! they do not end on it, they are sent the topic's retained message once more, at QoS 0.
-//!
-//! The same mends a will from the log that comes after a birth at QoS 0 in the spool.
+//! They get a will before the leader has judged it if it has QoS 0 or waits in the spool. They also
+//! get this gateway's messages at QoS 0 before the log has put them in order with those of others.
 
 use std::sync::Arc;
 
@@ -19,20 +17,20 @@ use crate::retained::Moment;
 
 /// Starts the corrections that have become necessary. Runs once a second.
 pub(crate) fn correct_subscribers(hub: &Arc<Hub>) {
-    let all = hub.retained.index().take_discarded();
+    let all = hub.retained.index().poll_corrections();
     if all.is_empty() {
         return;
     }
     let hub = hub.clone();
     let correct_all = async move {
-        for (topic, discarded) in all {
-            correct(&hub, &topic, discarded).await;
+        for (topic, last_sent) in all {
+            correct(&hub, &topic, last_sent).await;
         }
     };
     base::spawn(correct_all).detach();
 }
 
-async fn correct(hub: &Hub, topic: &[u8], discarded: Digest) {
+async fn correct(hub: &Hub, topic: &[u8], last_sent: Digest) {
     hub.retained.caught_up(hub.retained.now()).await;
     let find = || hub.retained.index().find(topic, Moment::MAX);
     let before = find();
@@ -40,7 +38,7 @@ async fn correct(hub: &Hub, topic: &[u8], discarded: Digest) {
         return;
     };
     // Subscribers have got any message that came during the read, and must not go back behind it.
-    if find() != before || Digest::of(&current.publish.payload) == discarded {
+    if find() != before || Digest::of(&current.publish.payload) == last_sent {
         return;
     }
     let mut message = Message::clone(&current);

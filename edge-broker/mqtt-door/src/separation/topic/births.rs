@@ -26,14 +26,13 @@ use edge_site::heap::{block_bytes, tree_bytes};
 
 use crate::codec::packet::{Publish, QoS, Will};
 use crate::digest::Digest;
-use crate::protocol::text_bytes;
 
 /// A larger birth is not kept, and so is not repeated.
 const BIRTH_BYTES_MAX: usize = 16 << 10;
 
 /// The connected clients that have a retained will, and their births.
 #[derive(Default)]
-pub(super) struct Births {
+pub(crate) struct Births {
     hasher: RandomState,
     /// The connections by client id.
     connected: BTreeMap<u64, Connected>,
@@ -62,11 +61,13 @@ struct Holder {
     payload: Digest,
     /// The highest QoS of the wills after which the birth has yet to be repeated.
     owed: Option<QoS>,
+    /// When this gateway has last published the birth, if it has.
+    sent_ms: i64,
 }
 
 /// How this gateway knows of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(crate) enum Source {
     /// It serves the connection, which uses the mailbox with this id.
     Local(u64),
     /// The log has its will. The log lags behind, so it never overrides a local connection.
@@ -82,23 +83,37 @@ pub(crate) struct Birth {
 
 /// The connection that has left a will.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Dead {
-    pub(super) user: Digest,
+pub(crate) struct Dead {
+    pub(crate) user: Digest,
     /// When it started, and when it was last heard.
-    pub(super) first_ms: i64,
-    pub(super) last_ms: i64,
+    pub(crate) first_ms: i64,
+    pub(crate) last_ms: i64,
 }
 
 /// A retained will that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Due<'a> {
-    pub(super) client_id: &'a [u8],
-    pub(super) topic: &'a [u8],
-    pub(super) payload: Digest,
-    pub(super) dead: Dead,
+pub(crate) struct Due<'a> {
+    pub(crate) client_id: &'a [u8],
+    pub(crate) topic: &'a [u8],
+    pub(crate) payload: Digest,
+    pub(crate) dead: Dead,
 }
 
-pub(super) fn user_of(will: &Will) -> Digest {
+/// A retained message that the log has committed.
+pub(crate) struct Committed<'a> {
+    pub(crate) sender: &'a [u8],
+    pub(crate) topic: &'a [u8],
+    pub(crate) payload: &'a [u8],
+    pub(crate) qos: QoS,
+    pub(crate) at_ms: i64,
+    /// The connection whose will it is.
+    pub(crate) dead: Option<Dead>,
+    pub(crate) is_repeated_birth: bool,
+    /// Whether its topic has a newer value.
+    pub(crate) is_superseded: bool,
+}
+
+pub(crate) fn user_of(will: &Will) -> Digest {
     let user = will.owner.as_ref().map_or("", |owner| owner.as_str());
     Digest::of(user.as_bytes())
 }
@@ -111,7 +126,8 @@ impl Connected {
     fn heap_bytes(&self) -> usize {
         let owner = self.owner.as_ref();
         let birth = self.birth.as_deref().map_or(0, |(birth, _)| {
-            let texts = text_bytes(&birth.client_id) + 2 * text_bytes(b"");
+            // The id, the topic and the payload each have a counter beside their bytes.
+            let texts = block_bytes(birth.client_id.len()) + 3 * block_bytes(size_of::<Bytes>());
             block_bytes(size_of::<(Birth, i64)>()) + texts + birth.publish.bytes()
         });
         birth + owner.map_or(0, |owner| block_bytes(owner.as_str().len()))
@@ -120,7 +136,7 @@ impl Connected {
 
 impl Births {
     /// Handles a new connection, which replaces any earlier one of its client.
-    pub(super) fn handle_connect(
+    pub(crate) fn handle_connect(
         &mut self,
         client_id: &[u8],
         will: Option<&Will>,
@@ -154,15 +170,38 @@ impl Births {
     }
 
     /// Handles the end of the connection that is known from `source`.
-    pub(super) fn handle_end(&mut self, client_id: &[u8], source: Source) {
+    pub(crate) fn handle_end(&mut self, client_id: &[u8], source: Source) {
         let client = self.hash(client_id);
         if self.connected.get(&client).map(|one| one.source) == Some(source) {
             self.remove(client);
         }
     }
 
+    /// Handles a message of the log, and returns whether this gateway owes a birth after it.
+    pub(crate) fn handle_committed(&mut self, it: &Committed) -> bool {
+        // The birth of a client here can be on its way to the log, and then older values follow it.
+        let holder = self.topics.get(&self.hash(it.topic));
+        let is_late = it.is_superseded || holder.is_some_and(|one| it.at_ms < one.sent_ms);
+        if let Some(dead) = it.dead {
+            let due = Due {
+                client_id: it.sender,
+                topic: it.topic,
+                payload: Digest::of(it.payload),
+                dead,
+            };
+            return self.handle_will(due, it.qos, is_late);
+        }
+        if it.is_repeated_birth && !it.is_superseded {
+            return self.handle_repeat(it.sender, it.topic, it.payload, it.qos);
+        }
+        if !is_late {
+            self.handle_value(it.sender, it.topic, it.payload);
+        }
+        false
+    }
+
     /// Handles a topic's new value, unless that is a will. Returns whether it is a birth.
-    pub(super) fn handle_value(&mut self, sender: &[u8], topic: &[u8], payload: &[u8]) -> bool {
+    fn handle_value(&mut self, sender: &[u8], topic: &[u8], payload: &[u8]) -> bool {
         if self.connected.is_empty() {
             return false;
         }
@@ -180,15 +219,13 @@ impl Births {
         let holder = self.topics.get(&topic).filter(|it| it.payload == payload);
         let holder = holder.and_then(|it| self.connected.get(&it.client));
         if !holder.is_some_and(|one| one.user == author.user && one.since_ms > author.since_ms) {
-            let owed = None;
-            self.topics.insert(
-                topic,
-                Holder {
-                    client,
-                    payload,
-                    owed,
-                },
-            );
+            let holder = Holder {
+                client,
+                payload,
+                owed: None,
+                sent_ms: i64::MIN,
+            };
+            self.topics.insert(topic, holder);
         }
         true
     }
@@ -196,13 +233,7 @@ impl Births {
     /// Handles a birth that a gateway has repeated. Returns whether this gateway owes one after it.
     ///
     /// That gateway may not have known yet that a later connection has announced itself.
-    pub(super) fn handle_repeat(
-        &mut self,
-        sender: &[u8],
-        topic: &[u8],
-        payload: &[u8],
-        qos: QoS,
-    ) -> bool {
+    fn handle_repeat(&mut self, sender: &[u8], topic: &[u8], payload: &[u8], qos: QoS) -> bool {
         let author = self.connected.get(&self.hash(sender));
         let since_ms = author.map_or(i64::MIN, |one| one.since_ms);
         if let Some(holder) = self.topics.get_mut(&self.hasher.hash_one(topic))
@@ -220,12 +251,15 @@ impl Births {
 
     /// Handles a retained publish of a client here, before it is stored. Returns whether it is the
     /// first birth of its connection.
-    pub(super) fn handle_publish(&mut self, sender: &[u8], publish: &Publish, now_ms: i64) -> bool {
+    pub(crate) fn handle_publish(&mut self, sender: &[u8], publish: &Publish, now_ms: i64) -> bool {
         if self.connected.is_empty() {
             return false;
         }
         let is_birth = self.handle_value(sender, &publish.topic, &publish.payload);
         let (client, topic) = (self.hash(sender), self.hash(&publish.topic));
+        if let Some(holder) = self.topics.get_mut(&topic).filter(|it| it.client == client) {
+            holder.sent_ms = now_ms;
+        }
         let is_on_topic = |one: &&mut Connected| one.topic == topic && one.source != Source::Log;
         let Some(connected) = self.connected.get_mut(&client).filter(is_on_topic) else {
             return false;
@@ -240,7 +274,7 @@ impl Births {
         is_birth && !std::mem::replace(&mut connected.has_had_birth, true)
     }
 
-    pub(super) fn leaves_out(&self, due: Due) -> bool {
+    pub(crate) fn leaves_out(&self, due: Due) -> bool {
         self.living(due).is_some_and(|one| one.replaces(due))
     }
 
@@ -248,7 +282,7 @@ impl Births {
     ///
     /// This can be a will that was to be left out, if whoever judged it did not know of the birth
     /// yet. One that `is_late` enters the log behind a newer value, which it does not replace.
-    pub(super) fn handle_will(&mut self, due: Due, qos: QoS, is_late: bool) -> bool {
+    pub(crate) fn handle_will(&mut self, due: Due, qos: QoS, is_late: bool) -> bool {
         let topic = self.hash(due.topic);
         let outlives = |one: &&Connected| one.replaces(due) || one.since_ms >= due.dead.last_ms;
         let Some(living) = self.living(due).filter(outlives) else {
@@ -266,7 +300,7 @@ impl Births {
 
     /// Takes the birth that a topic is owed, and its user. It has the QoS of the will, so that it
     /// reaches whoever gets the will.
-    pub(super) fn take_owed(
+    pub(crate) fn take_owed(
         &mut self,
         topic: &[u8],
         now_ms: i64,
@@ -275,7 +309,7 @@ impl Births {
         let qos = holder.owed.take()?;
         let connected = self.connected.get(&holder.client)?;
         let (mut birth, at_ms) = connected.birth.as_deref()?.clone();
-        birth.publish.qos = qos;
+        (birth.publish.qos, holder.sent_ms) = (qos, now_ms);
         let properties = birth.publish.properties.as_mut();
         if let Some(expiry_s) = properties.and_then(|it| it.expiry_s.as_mut()) {
             let left_s = i64::from(*expiry_s) - (now_ms - at_ms) / 1000;
@@ -284,7 +318,7 @@ impl Births {
         Some((birth, connected.owner.clone()))
     }
 
-    pub(super) fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         // Each connection holds at most one topic.
         let count = self.connected.len();
         tree_bytes::<(u64, Connected)>(count) + tree_bytes::<(u64, Holder)>(count) + self.heap_bytes
