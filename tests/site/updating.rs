@@ -101,7 +101,10 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
 fn copies_and_imported_history_are_withheld_once_every_gateway_is_updated() {
     needs_uptime!();
     let network = Network::new();
-    let start = |number, version| start(network.setup(number, ""), version);
+    let start = |number, version| match version {
+        Version::Other => network.setup(number, "").at_level(10).start(),
+        Version::This => network.setup(number, "").start(),
+    };
     let [first, second] = network.site(|number| start(number, Version::Other));
     let dir = test_support::scratch();
     let file = dir.path().join("history.csv");

@@ -135,6 +135,12 @@ impl Setup {
         self.env("EDGE_BROKER_ONE_LEVEL_LESS", "1")
     }
 
+    /// Lets it act as the version whose newest format level is this one.
+    pub fn at_level(self, level: u8) -> Setup {
+        let less = edge_site::Level::NEWEST.0 - level;
+        self.env("EDGE_BROKER_ONE_LEVEL_LESS", &less.to_string())
+    }
+
     /// Loads the shim into it.
     pub fn shim(self, shim: &Shim) -> Setup {
         self.preload(shim.environment(), |others, this| {

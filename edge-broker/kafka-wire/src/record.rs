@@ -59,6 +59,19 @@ impl<'a, H> RecordParts<'a, H> {
             headers,
         }
     }
+
+    /// The same parts with further headers at the end.
+    pub fn followed_by<M>(self, more: M) -> RecordParts<'a, std::iter::Chain<H, M::IntoIter>>
+    where
+        H: Iterator,
+        M: IntoIterator<Item = H::Item>,
+    {
+        RecordParts {
+            key: self.key,
+            value: self.value,
+            headers: self.headers.chain(more),
+        }
+    }
 }
 
 /// The overhead of a record that is alone in its batch: the batch header, plus the record's length,

@@ -46,12 +46,13 @@ pub(crate) use self::index::RetainedIndex;
 pub(crate) use self::index::{Found, PageLimits, Source};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
-pub(crate) use self::record::{BIRTH_MARK, RetainedRecord, WILL_MARK, level_of, refuse_together};
+pub(crate) use self::record::{BIRTH_MARK, RetainedRecord, level_of, refuse_together};
 use crate::codec::packet::QoS;
 use crate::message::expiry::Expiry;
 use crate::message::{MqttRecord, STAMP};
 use crate::metrics::Monitor;
 pub use crate::position::moment::Moment;
+use crate::separation::topic::births::Dead;
 use crate::spool::Spool;
 
 type Channel = (Sender<()>, Receiver<()>);
@@ -241,12 +242,11 @@ fn decode_records(batch: &RecordBatch, recency: Option<Recency>) -> Vec<Found> {
         let expiry_s = message.as_ref().and_then(MqttRecord::expiry_s);
         let (stamp, has_own_date) = Stamp::of(&record);
         let frame = recency.filter(|_| !has_own_date);
-        let (mut mark, mut will_mark) = (None, None);
+        let (mut mark, mut will) = (None, None);
         let mut is_repeated_birth = false;
         for (name, text) in record.headers() {
             mark = mark.or(text.filter(|_| name == PRESENCE));
-            let is_of_will = |text: &&[u8]| name == STAMP && text.starts_with(WILL_MARK.as_bytes());
-            will_mark = will_mark.or(text.filter(is_of_will));
+            will = will.or_else(|| Dead::parse(text.filter(|_| name == STAMP)?));
             is_repeated_birth |= name == STAMP && text == Some(BIRTH_MARK.as_bytes());
         }
         let client = message.as_ref().map(|message| message.client_id);
@@ -256,7 +256,7 @@ fn decode_records(batch: &RecordBatch, recency: Option<Recency>) -> Vec<Found> {
         });
         Some(Found {
             presence: presence.map(Box::new),
-            will_mark: records.bytes().slice_ref(will_mark.unwrap_or_default()),
+            will,
             is_repeated_birth,
             is_superseded: false,
             date: RecordDate { stamp, frame },

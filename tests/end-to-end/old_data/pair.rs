@@ -44,9 +44,7 @@ pub fn setup(folder: &Path, number: usize) -> Setup {
 pub fn check_old_partner(folder: &Path) {
     let _addresses = reserve_addresses(folder);
     let updated = setup(folder, 1).start();
-    let old = setup(folder, 2)
-        .env("EDGE_BROKER_ONE_LEVEL_LESS", "2")
-        .start();
+    let old = setup(folder, 2).at_level(9).start();
     let alarm = raises(&updated, "site.version").to_string();
     assert_contains(&alarm, "stop all gateways, and update them together");
     publish(&updated, "meanwhile");

@@ -139,9 +139,12 @@ impl<S: Transport> Connection<S> {
         let Some(early) = contents.early_delivery_of(mail, own, self.mailbox.filters()) else {
             return false;
         };
-        let topic = Digest::of(&mail.message.publish.topic);
-        let cause = self.cause(position.frame, mail);
-        self.protocol.repeats().handle_skipped(topic, early, cause);
+        // The client may have had a later value early, too, and a repeat must not undo that.
+        let topic = &mail.message.publish.topic;
+        if !(self.hub.retained.index()).has_value_after(topic, position.frame) {
+            let cause = self.cause(position.frame, mail);
+            (self.protocol.repeats()).handle_skipped(Digest::of(topic), early, cause);
+        }
         true
     }
 

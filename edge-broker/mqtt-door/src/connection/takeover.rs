@@ -89,11 +89,7 @@ impl<S: Transport> Connection<S> {
     /// The time for which a successor has waited so far.
     pub(super) fn drain_time(&self) -> Duration {
         let waited_ms = |it: &Takeover| self.hub.monitor.now_ms() - it.since_ms;
-        Duration::from_millis(
-            self.takeover
-                .as_deref()
-                .map_or(0, waited_ms)
-                .min(DRAIN_MS_MAX),
-        )
+        let waited_ms = self.takeover.as_deref().map_or(0, waited_ms);
+        Duration::from_millis(waited_ms.min(DRAIN_MS_MAX))
     }
 }

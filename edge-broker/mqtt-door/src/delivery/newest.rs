@@ -40,9 +40,7 @@ pub(crate) fn request(
     repeats: &PendingRepeats,
 ) -> Boxed<Option<Findings>> {
     let (answer, findings) = bounded(1);
-    let pending = repeats
-        .open()
-        .map(|(topic, repeat)| (topic, repeat.clone()));
+    let pending = repeats.open().map(|(topic, it)| (topic, it.clone()));
     let request = SearchRequest {
         session,
         pending: pending.collect(),
@@ -121,9 +119,7 @@ impl<'h> Pass<'h> {
         for (number, request) in requests.iter_mut().enumerate() {
             for (topic, repeat) in std::mem::take(&mut request.pending) {
                 add_span(repeat.frames.clone(), i64::MAX);
-                let of_topic = searches
-                    .entry(topic)
-                    .or_insert_with(|| Vec::with_capacity(1));
+                let of_topic = (searches.entry(topic)).or_insert_with(|| Vec::with_capacity(1));
                 of_topic.push((number, Search::new(topic, repeat)));
                 count += 1;
             }
@@ -162,10 +158,8 @@ impl<'h> Pass<'h> {
         for span in std::mem::take(&mut self.spans) {
             let (from, to) = span.frames.into_inner();
             if frames.next_index() < from {
-                frames = site
-                    .frames(Some(from))
-                    .reading(PASS_READ_BYTES)
-                    .read_committed();
+                let from_there = site.frames(Some(from));
+                frames = from_there.reading(PASS_READ_BYTES).read_committed();
                 read_ms = i64::MIN;
             }
             while frames.next_index() <= to && read_ms <= span.until_ms {
@@ -244,11 +238,7 @@ impl<'h> Pass<'h> {
         record: &MqttRecord,
     ) {
         let first = frame.late.map_or(frame.index, |late| late.seen + 1);
-        for receiver in self
-            .hub
-            .subscriptions
-            .subscribers_of(frame.index, record, None)
-        {
+        for receiver in (self.hub.subscriptions).subscribers_of(frame.index, record, None) {
             if let Some((resent, from, found)) = self.resent.get_mut(&receiver.mailbox.id)
                 && frame.index >= *from
                 && resent.includes(frame.index, frame.gateway, logged_ms)

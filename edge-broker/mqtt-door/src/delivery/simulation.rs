@@ -3,7 +3,8 @@
 //!
 //! It runs the core `position` with the real mailbox and outbox. The tasks that call them in a
 //! gateway are imitated as single steps, so that a seed decides their order. The log is a list.
-//! `oracle` judges each run by what the clients and the ledger have seen.
+//! `oracle` judges each run by what the clients and the ledger have seen. `states` does the same
+//! for retained values and wills.
 //!
 //! `EDGE_SIM_SEEDS` sets the number of seeds. `EDGE_SEED` repeats one, and prints its events.
 
@@ -11,6 +12,7 @@ mod connection;
 mod gateway;
 mod log;
 mod oracle;
+mod states;
 
 use fastrand::Rng;
 
@@ -185,11 +187,15 @@ fn simulate(seed: u64, is_printed: bool) {
     handle(&mut gateway, Event::Settle, 0, &mut rng);
 }
 
-#[test]
-fn each_message_is_delivered_or_counted_and_the_newest_state_comes_last() {
-    let seeds = test_support::seeds(SEEDS);
+fn run_seeds(count: u64, simulate: fn(u64, bool)) {
+    let seeds = test_support::seeds(count);
     let is_printed = seeds.end - seeds.start == 1;
     let fails = |seed: &u64| std::panic::catch_unwind(|| simulate(*seed, is_printed)).is_err();
     let failed: Vec<_> = seeds.filter(fails).take(8).collect();
     assert!(failed.is_empty(), "repeat one of {failed:?} with EDGE_SEED");
+}
+
+#[test]
+fn each_message_is_delivered_or_counted_and_the_newest_state_comes_last() {
+    run_seeds(SEEDS, simulate);
 }

@@ -1,10 +1,18 @@
 //! Topics with messages in flight, and what waits for them.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::*;
 use crate::codec::packet::Publish;
 use crate::message::Message;
+
+impl AppendNumber {
+    /// An append that has got this number.
+    pub(crate) fn known(number: u64) -> AppendNumber {
+        static ORDER: LazyLock<TopicOrder> = LazyLock::new(TopicOrder::default);
+        AppendNumber::new(&ORDER, number, Storage::Appended)
+    }
+}
 
 fn in_line(order: &Arc<TopicOrder>, topic: TopicSlot, now_ms: u64) -> OrderGuard {
     let mut in_line = OrderGuard::new(order, now_ms);

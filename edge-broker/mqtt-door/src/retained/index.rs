@@ -34,6 +34,7 @@ use crate::codec::packet::QoS;
 use crate::message::Message;
 use crate::order::AppendNumber;
 use crate::position::moment::Moment;
+use crate::separation::topic::births::Dead;
 use crate::separation::topic::{Corrections, Spooled};
 
 /// The retained message of each MQTT topic, by location.
@@ -144,8 +145,8 @@ pub(crate) struct Found {
     pub(crate) payload_bytes: u32,
     pub(crate) date: RecordDate,
     pub(crate) presence: Option<Box<PresenceRecord>>,
-    /// The mark of a will, or empty for any other message.
-    pub(crate) will_mark: Bytes,
+    /// The connection whose will it is, with site times.
+    pub(crate) will: Option<Dead>,
     pub(crate) is_repeated_birth: bool,
     /// Whether the index has turned out to have a newer message of the topic.
     pub(crate) is_superseded: bool,

@@ -51,10 +51,8 @@ pub(crate) fn refuse_together(outcome: &mut Result<Appended, Refused>, log: Opti
 /// The maximum size of a stamp header.
 const STAMP_BYTES: usize = 48;
 
-/// Begins the mark of a will, which has the times of its connection. The mark is a header before
-/// the stamp and with the stamp's name, so no version passes it on as a user property.
-pub(crate) const WILL_MARK: &str = "will ";
-/// The mark of a birth that a gateway repeats, which stands in the place of that of a will.
+/// The mark of a birth that a gateway repeats. Like that of a will, it is a header before the stamp
+/// and with the stamp's name, so no version passes it on as a user property.
 pub(crate) const BIRTH_MARK: &str = "birth";
 
 /// The record of a retained message, with its stamp as the last header if it has one.
@@ -92,18 +90,14 @@ impl<'a> RetainedRecord<'a> {
     }
 
     pub(crate) fn parts(&self) -> RecordParts<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)>> {
-        let parts = self.record.parts();
-        let stamp = self
-            .stamp
-            .as_ref()
-            .map(|text| (STAMP, Some(text.as_bytes())));
-        let mark = self.presence_mark.map(|it| (PRESENCE, Some(it.as_bytes())));
-        let will_mark = self.will_mark.map(|it| (STAMP, Some(it.as_bytes())));
-        RecordParts {
-            key: parts.key,
-            value: parts.value,
-            headers: parts.headers.chain(mark).chain(will_mark).chain(stamp),
-        }
+        let stamp = self.stamp.as_deref();
+        let all = [
+            (PRESENCE, self.presence_mark),
+            (STAMP, self.will_mark),
+            (STAMP, stamp),
+        ];
+        let all = (all.into_iter()).filter_map(|(name, text)| Some((name, Some(text?.as_bytes()))));
+        (self.record.parts()).followed_by(all)
     }
 }
 
@@ -154,7 +148,8 @@ impl Retained {
             return cleared;
         }
         let record = AsRecord::retained(publish, client_id);
-        let (bytes, bytes_max) = (record.bytes() + self.stamp_bytes(), bytes_max(topic));
+        let bytes = record.bytes() + self.stamp_bytes();
+        let bytes_max = topic.config.max_message_bytes as usize;
         if bytes <= bytes_max {
             return record;
         }
@@ -171,8 +166,4 @@ impl Retained {
         }
         cleared
     }
-}
-
-fn bytes_max(topic: &Topic) -> usize {
-    topic.config.max_message_bytes as usize
 }

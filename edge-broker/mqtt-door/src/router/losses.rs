@@ -88,11 +88,8 @@ impl Router {
     /// Counts a message that a member of a group has rejected. No other member gets it
     /// (MQTT-4.8.2-6). A cause of its own would need a format that version 0.5 cannot read.
     pub(crate) fn count_rejected(&self, message: &Message, member: &[u8], Reason(code): Reason) {
-        self.dropped_one(
-            LossCause::Unsubscribed,
-            &message.publish,
-            &message.client_id,
-        );
+        let cause = LossCause::Unsubscribed;
+        self.dropped_one(cause, &message.publish, &message.client_id);
         if self.monitor.should_log(member, "rejected") {
             let (member, topic) = (name(member), name(&message.publish.topic));
             log::warn!(

@@ -16,9 +16,11 @@ use edge_site::Stamp;
 use crate::digest::Digest;
 use crate::position::moment::Moment;
 
-/// A gateway can send a will this long after its client has announced itself at another one, before
-/// it has acted on that move.
+/// A gateway can hear a connection for this long after its client has announced itself at another
+/// one, because a kernel retransmits.
 const CROSSING_MS: i64 = 10_000;
+/// An older birth is not sought, because the newest commands since then would be repeated with it.
+const SILENT_MS_MAX: i64 = 120_000;
 
 /// The newest record of a topic in the spool.
 pub(crate) struct Spooled {
@@ -28,7 +30,8 @@ pub(crate) struct Spooled {
     pub(crate) is_message: bool,
     /// The message was published at QoS 0.
     pub(crate) was_live: bool,
-    pub(crate) is_will: bool,
+    /// If it is a will, the site time at which its connection was last heard.
+    pub(crate) heard_ms: Option<i64>,
     pub(crate) stamp: Stamp,
     pub(crate) payload: Digest,
 }
@@ -45,7 +48,8 @@ impl Spooled {
 
     /// Whether the leader may leave this will out for the record that the log has.
     pub(crate) fn may_yield_to(&self, logged: Stamp) -> bool {
-        logged.gateway != self.stamp.gateway && logged.site_ms + CROSSING_MS > self.stamp.site_ms
+        let since_ms = (self.heard_ms.unwrap_or(0)).max(self.stamp.site_ms - SILENT_MS_MAX);
+        logged.gateway != self.stamp.gateway && logged.site_ms + CROSSING_MS > since_ms
     }
 }
 
@@ -67,8 +71,6 @@ impl Corrections {
 
     /// Takes the topics whose value `is_decided`, each with the payload that was sent last.
     pub(crate) fn poll(&mut self, is_decided: impl Fn(&[u8]) -> bool) -> Vec<(Box<[u8]>, Digest)> {
-        self.0
-            .extract_if(.., |topic, _| is_decided(topic))
-            .collect()
+        Vec::from_iter(self.0.extract_if(.., |topic, _| is_decided(topic)))
     }
 }

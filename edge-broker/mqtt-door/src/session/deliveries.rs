@@ -30,10 +30,8 @@ impl SessionStore {
     /// Records that a client is served before the log has confirmed its claim. `seen` is the last
     /// frame that this gateway had applied.
     pub(crate) fn note_resending(&self, client_id: &Bytes, seen: u64) {
-        let Some(mailbox) = lock(&self.known)
-            .get(client_id)
-            .map(|it| it.mailbox.clone())
-        else {
+        let mailbox = (lock(&self.known).get(client_id)).map(|it| it.mailbox.clone());
+        let Some(mailbox) = mailbox else {
             return;
         };
         let last = self.site.deliverable_index();
@@ -154,11 +152,8 @@ impl SessionStore {
                 } else {
                     self.subscriptions.dispatching() + 1
                 };
-                mailbox.follow_early_deliveries(
-                    &stored,
-                    own,
-                    next_frame.max(mailbox.floor.position()),
-                );
+                let next_frame = next_frame.max(mailbox.floor.position());
+                mailbox.follow_early_deliveries(&stored, own, next_frame);
             }
         }
     }

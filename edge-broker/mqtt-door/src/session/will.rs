@@ -26,8 +26,7 @@ use base::{lock, wall_ms};
 use bytes::Bytes;
 use door::accounts::Identity;
 use edge_site::{
-    AckLevel, AppendRequest, Held, OnDamage, RecordParts, RecordView, Site, Topic, TopicError,
-    TopicPartition,
+    AckLevel, AppendRequest, Held, OnDamage, RecordView, Site, Topic, TopicError, TopicPartition,
 };
 
 use self::judge::Judge;
@@ -127,9 +126,7 @@ impl Wills {
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         request.relaxed = true;
         self.push(&mut request, &topic, client_id, will);
-        request
-            .changes
-            .extend(super::fence(&self.site, 0, client_id, false));
+        (request.changes).extend(super::fence(&self.site, 0, client_id, false));
         let appended = self.site.append(request).await;
         appended.map(drop).map_err(TopicError::Refused)
     }
@@ -164,12 +161,7 @@ impl Wills {
         // A will is stored when its connection starts.
         let site_ms = will.map(|_| self.retained.site_ms().to_string());
         let start = site_ms.as_ref().map(|text| (STAMP, Some(text.as_bytes())));
-        let parts = record.parts();
-        let parts = RecordParts {
-            key: parts.key,
-            value: parts.value,
-            headers: parts.headers.chain(start),
-        };
+        let parts = record.parts().followed_by(start);
         request.items.push(to.partition(0), wall_ms(), parts);
     }
 
@@ -231,20 +223,8 @@ impl Wills {
     /// Reads the wills in the log, by client.
     async fn read(&self) -> HashMap<Bytes, Logged> {
         let mut wills = HashMap::new();
-        let take = |client_id: Bytes, record: RecordView| {
-            match logged(record) {
-                Some(logged) => wills.insert(client_id, logged),
-                None => wills.remove(&client_id),
-            };
-        };
-        self.each_record(take).await;
-        wills
-    }
-
-    /// Calls `visit` with the client id and record of each entry in `_wills`.
-    async fn each_record(&self, mut visit: impl FnMut(Bytes, RecordView)) {
         let Some(partition) = self.partition() else {
-            return;
+            return wills;
         };
         let marks = self.site.marks(partition).unwrap_or_default();
         let reader = self.site.partition_reader(partition, OnDamage::Skip);
@@ -252,19 +232,24 @@ impl Wills {
         while at < end {
             let piece = match reader.read(at..end, READ_BYTES_MAX).await {
                 Ok(piece) => piece,
-                Err(error) => return log::warn!("the stored wills cannot be read: {error}"),
+                Err(error) => {
+                    log::warn!("the stored wills cannot be read: {error}");
+                    break;
+                }
             };
             if let Some(error) = piece.gap.as_ref().filter(|_| piece.is_damaged()) {
                 log::warn!("some wills from before the start are lost: {error}");
             }
             piece.each_record(&mut |record| {
-                visit(
-                    Bytes::copy_from_slice(record.key.unwrap_or_default()),
-                    record,
-                );
+                let client_id = Bytes::copy_from_slice(record.key.unwrap_or_default());
+                match logged(record) {
+                    Some(logged) => wills.insert(client_id, logged),
+                    None => wills.remove(&client_id),
+                };
             });
             at = piece.offsets.end.max(at + 1);
         }
+        wills
     }
 
     /// Takes a client's loaded will, if the client has not connected since.
@@ -332,16 +317,13 @@ fn from_publish(mut publish: Publish, owner: Option<Identity>) -> (Will, u64) {
     if publish.properties.as_deref() == Some(&PublishProperties::default()) {
         publish.properties = None;
     }
-    let delay_s = delay_s.unwrap_or(0) as u32;
-    (
-        Will {
-            delay_s,
-            publish,
-            owner,
-            heard: None,
-        },
-        gateway,
-    )
+    let will = Will {
+        delay_s: delay_s.unwrap_or(0) as u32,
+        publish,
+        owner,
+        heard: None,
+    };
+    (will, gateway)
 }
 
 #[cfg(test)]

@@ -39,8 +39,7 @@ impl RetainedIndex {
             0 => logged.since.live == 0,
             _ => logged.since.live > start.live,
         };
-        let frame = logged.since.frame + u64::from(logged.frames_in_spool);
-        let is_skipped = is_from_log && (from + 1..=start.frame).contains(&frame);
+        let is_skipped = is_from_log && (from + 1..=start.frame).contains(&logged.frame());
         let spooled = self.spooled.get(topic);
         let is_replaced = entry.ahead(self.append).is_some()
             || self.in_memory.contains_key(topic)

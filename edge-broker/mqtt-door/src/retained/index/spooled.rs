@@ -7,6 +7,11 @@ use crate::digest::Digest;
 use crate::separation::topic::Spooled;
 
 impl Logged {
+    /// The frame of the record, unless its message was visible earlier at QoS 0.
+    pub(super) fn frame(&self) -> u64 {
+        self.since.frame + u64::from(self.frames_in_spool)
+    }
+
     /// Records that this new record was dispatched from the spool at `since`. The log may have had
     /// it by then, and a subscription that starts after its frame does not get it live.
     fn note_spooled(&mut self, since: Moment) {
@@ -22,7 +27,16 @@ impl RetainedIndex {
     pub(crate) fn apply_frame(&mut self, frame: u64, own: Option<(u64, u64)>, found: &mut [Found]) {
         let (proposal, last_append) = own.unwrap_or_default();
         for one in &mut *found {
+            let spooled = (self.spooled.get(&one.topic[..])).filter(|it| it.proposal == proposal);
+            let logged = self.newest(&one.topic).map(|(.., stamp)| stamp);
+            let was_value = spooled
+                .zip(logged)
+                .map(|(it, stamp)| it.is_newer_than(stamp));
             one.is_superseded = !self.apply(one, frame);
+            if was_value == Some(one.is_superseded) {
+                // Its frame dates it more exactly than its stamp did.
+                self.corrections.handle_sent(&one.topic, Digest::of(b""));
+            }
         }
         self.log_spooled(proposal, found);
         for one in found.iter().filter(|one| !one.date.stamp.is_copy()) {
@@ -41,10 +55,7 @@ impl RetainedIndex {
             return found.is_superseded;
         }
         let is_skipped = found.was_live() && self.is_replaced_at_qos_0(&found.topic);
-        let follows_spooled = self
-            .spooled
-            .get(&found.topic[..])
-            .is_some_and(|it| it.was_live);
+        let follows_spooled = (self.spooled.get(&found.topic[..])).is_some_and(|it| it.was_live);
         !is_skipped && (follows_spooled || self.is_ahead(&found.topic))
     }
 
@@ -63,7 +74,7 @@ impl RetainedIndex {
                 since: ahead.map_or(now, |ahead| ahead.since),
                 is_message: found.is_message,
                 was_live: found.was_live(),
-                is_will: !found.will_mark.is_empty(),
+                heard_ms: found.will.map(|it| it.last_ms),
                 stamp: found.date.stamp,
                 payload: Digest::of(&found.payload),
             };
@@ -79,10 +90,8 @@ impl RetainedIndex {
     pub(super) fn log_spooled(&mut self, proposal: u64, found: &[Found]) {
         for found in found.iter().rev() {
             let spooled = self.spooled.get(&found.topic[..]);
-            let Some(since) = spooled
-                .filter(|one| one.proposal == proposal)
-                .map(|one| one.since)
-            else {
+            let spooled = spooled.filter(|one| one.proposal == proposal);
+            let Some(since) = spooled.map(|one| one.since) else {
                 continue;
             };
             let logged = self.entry(&found.topic).logged.as_mut();
@@ -117,6 +126,16 @@ impl RetainedIndex {
         stamp.is_some_and(|it| !it.is_older_than(entry.stamp()))
     }
 
+    /// Whether a topic's value has entered the log after this frame, or still has to.
+    pub(crate) fn has_value_after(&self, topic: &[u8], frame: u64) -> bool {
+        let logged = self.entries.get(topic).and_then(|it| it.logged.as_ref());
+        let is_spooled = self
+            .spooled
+            .get(topic)
+            .is_some_and(|it| it.heard_ms.is_none());
+        is_spooled || logged.is_some_and(|it| it.frame() > frame)
+    }
+
     fn is_ahead(&self, topic: &[u8]) -> bool {
         (self.entries.get(topic)).is_some_and(|it| it.ahead(self.append).is_some())
     }
@@ -124,7 +143,8 @@ impl RetainedIndex {
     /// If a topic's newest record in the spool is a will of this proposal, returns the first frame
     /// whose message can stay in its place. Those from `next_frame` on have not been delivered.
     pub(crate) fn spooled_will(&self, topic: &[u8], proposal: u64, next_frame: u64) -> Option<u64> {
-        let will = (self.spooled.get(topic)).filter(|it| it.is_will && it.proposal == proposal)?;
+        let will = (self.spooled.get(topic)).filter(|it| it.proposal == proposal)?;
+        will.heard_ms?;
         // A gateway that has caught up can have the birth while the will still waits.
         let logged = self.entries.get(topic)?.logged.as_ref();
         let birth = logged.filter(|it| will.may_yield_to(it.stamp()));

@@ -85,13 +85,12 @@ impl EarlyDelivery {
         EarlyDelivery::between(EarlyMessages::Spooled { gateway, proposals }, first, last)
     }
 
-    /// A retained message that was in the spool of this gateway when a subscription began with this
-    /// frame. The client may have got the value of a missed frame in its place.
-    pub(crate) fn of_retained(gateway: u64, message: &Message, first_frame: u64) -> Self {
-        let proposals = 1..=message.proposal;
-        let missed_from = message.late.as_ref().map_or(u64::MAX, |late| late.seen + 1);
+    /// The retained messages of this gateway's spool up to a proposal, for a subscription that
+    /// began with this frame.
+    pub(crate) fn of_retained(gateway: u64, proposal: u64, first_frame: u64) -> Self {
+        let proposals = 1..=proposal;
         let messages = EarlyMessages::Spooled { gateway, proposals };
-        EarlyDelivery::between(messages, first_frame.min(missed_from), first_frame)
+        EarlyDelivery::between(messages, first_frame, first_frame)
     }
 }
 

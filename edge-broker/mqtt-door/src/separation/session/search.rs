@@ -38,10 +38,7 @@ impl Candidate {
             Some(_) => self.recency.is_late,
             None => self.was_spooled_here,
         };
-        was_spooled
-            && early
-                .messages
-                .has_spooled(self.recency.gateway, self.proposal)
+        was_spooled && (early.messages).has_spooled(self.recency.gateway, self.proposal)
     }
 }
 
@@ -120,12 +117,9 @@ impl Search {
             }
             return;
         }
+        let (frame, gateway) = (message.position.frame, message.recency.gateway);
         if let EarlyMessages::Resent(resent) = &early.messages
-            && resent.includes(
-                message.position.frame,
-                message.recency.gateway,
-                message.logged_ms,
-            )
+            && resent.includes(frame, gateway, message.logged_ms)
         {
             // The connection may have ended after any of these.
             self.early.add(message.payload);

@@ -18,6 +18,7 @@
 //! of the site that has a retained will. Only those of this gateway hold more than hashes.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
@@ -88,6 +89,33 @@ pub(crate) struct Dead {
     /// When it started, and when it was last heard.
     pub(crate) first_ms: i64,
     pub(crate) last_ms: i64,
+}
+
+impl Dead {
+    /// Reads a will's mark, as `Display` writes it.
+    pub(crate) fn parse(mark: &[u8]) -> Option<Dead> {
+        let mut fields = str::from_utf8(mark.strip_prefix(b"will ")?)
+            .ok()?
+            .split(' ');
+        Some(Dead {
+            first_ms: fields.next()?.parse().ok()?,
+            last_ms: fields.next()?.parse().ok()?,
+            user: Digest(fields.next()?.parse().ok()?),
+        })
+    }
+
+    /// The same connection by a clock that is this much ahead.
+    pub(crate) fn shifted(mut self, by_ms: i64) -> Dead {
+        self.first_ms = self.first_ms.saturating_add(by_ms);
+        self.last_ms = self.last_ms.saturating_add(by_ms);
+        self
+    }
+}
+
+impl fmt::Display for Dead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "will {} {} {}", self.first_ms, self.last_ms, self.user.0)
+    }
 }
 
 /// A retained will that is due.

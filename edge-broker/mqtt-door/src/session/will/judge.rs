@@ -30,7 +30,7 @@ use crate::codec::packet::{Heard, Publish, Will};
 use crate::digest::Digest;
 use crate::message::name;
 use crate::metrics::Monitor;
-use crate::retained::{Found, Retained, WILL_MARK};
+use crate::retained::{Found, Retained};
 use crate::separation::topic::births::{Birth, Births, Committed, Dead, Due, Source, user_of};
 
 /// Judges retained wills, for this gateway and for the leader.
@@ -123,28 +123,15 @@ impl Judge {
 
     /// The mark of a will, if it is retained.
     pub(crate) fn mark(&self, will: &Will) -> Option<String> {
-        let dead = self.dead(will);
-        let times = [dead.first_ms, dead.last_ms];
-        let [first_ms, last_ms] = times.map(|ms| ms.saturating_add(self.offset_ms()));
-        let mark = || format!("{WILL_MARK}{first_ms} {last_ms} {}", dead.user.0);
+        let mark = || self.dead(will).shifted(self.offset_ms()).to_string();
         will.publish.retain.then(mark)
-    }
-
-    fn parse_mark(&self, mark: &[u8]) -> Option<Dead> {
-        let fields = str::from_utf8(mark).ok()?.strip_prefix(WILL_MARK)?;
-        let mut fields = fields.split(' ');
-        Some(Dead {
-            first_ms: self.local_ms(fields.next()?.parse().ok()?),
-            last_ms: self.local_ms(fields.next()?.parse().ok()?),
-            user: Digest(fields.next()?.parse().ok()?),
-        })
     }
 
     /// Reads the text that [`Wills::condition`] writes.
     fn parse_condition<'c>(&self, condition: &'c str) -> Option<Due<'c>> {
         let mut fields = condition.splitn(4, '\0');
         Some(Due {
-            dead: self.parse_mark(fields.next()?.as_bytes())?,
+            dead: Dead::parse(fields.next()?.as_bytes())?.shifted(-self.offset_ms()),
             payload: Digest(fields.next()?.parse().ok()?),
             client_id: fields.next()?.as_bytes(),
             topic: fields.next()?.as_bytes(),
@@ -184,7 +171,7 @@ impl Judge {
                 0 => i64::MAX,
                 site_ms => self.local_ms(site_ms),
             },
-            dead: self.parse_mark(&found.will_mark),
+            dead: found.will.map(|it| it.shifted(-self.offset_ms())),
             is_repeated_birth: found.is_repeated_birth,
             is_superseded: found.is_superseded,
         };

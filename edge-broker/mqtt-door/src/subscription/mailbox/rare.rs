@@ -103,12 +103,10 @@ impl Contents {
     ) -> Option<EarlyDelivery> {
         let message = &delivery.message;
         if let Some(first_frame) = delivery.known_from {
-            return Some(EarlyDelivery::of_retained(own, message, first_frame.get()));
+            let early = EarlyDelivery::of_retained(own, message.proposal, first_frame.get());
+            return Some(early);
         }
-        let logged = self
-            .rare
-            .as_ref()
-            .and_then(|rare| rare.receipts.find(message, filters));
+        let logged = (self.rare.as_ref()).and_then(|rare| rare.receipts.find(message, filters));
         logged.or_else(|| self.early_from_spool(message.proposal, &message.publish.topic, own))
     }
 }
