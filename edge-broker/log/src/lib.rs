@@ -66,6 +66,7 @@ pub use import::Import;
 pub use kept::{Kept, KeptBatches};
 pub use reader::{FramesLeft, Reader, Snapshot, SnapshotError};
 pub use reader::{Run, SalvagedBatch, SliceSpan, StoredLog};
+pub use reduce::DATE_PREFIX;
 pub use report::{
     Durable, LostRange, Maintained, PartitionSpan, Recovery, Removal, Shortage, SliceInfo, Usage,
 };

@@ -112,8 +112,8 @@ impl<D: Disk> Reader<D> {
         Ok(left)
     }
 
-    /// Like `frames_left`, but for another store that copies the log: without control entries, and
-    /// without batches below the `starts`.
+    /// Like `frames_left`, but for another store that copies the log: without control entries other
+    /// than dates, and without batches below the `starts`.
     pub fn frames_alive(
         &self,
         from_index: u64,

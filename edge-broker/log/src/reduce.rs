@@ -25,7 +25,12 @@ pub fn is_thinned(partition: TopicPartition, batch: &[u8], kept: &KeptBatches) -
     found.is_some_and(|(kept, it)| kept.bytes_of(it.base_offset..it.next_offset()) == Some(0))
 }
 
-/// The data of an entry with only those batches that `keep` adds; `None` when nothing is left.
+/// A control entry that begins with these bytes says when the batches of its frame were accepted.
+/// So it stays with them.
+pub const DATE_PREFIX: [u8; 2] = [11, 33];
+
+/// The data of an entry with only those batches that `keep` adds, and their date; `None` when no
+/// batch is left.
 pub fn reduced(
     data: &[u8],
     term: u64,
@@ -35,10 +40,15 @@ pub fn reduced(
     let header = FrameHeader::decode(data).ok();
     let header = header.filter(|header| header.proposer_term == term)?;
     let mut builder = FrameBuilder::with_capacity(&header, FRAME_HEADER_BYTES);
+    let mut dates = 0;
     for location in item_locations(data).map_while(Result::ok) {
+        let item = &data[location.range()];
         if let Some(partition) = location.partition {
-            keep(partition, &data[location.range()], &mut builder);
+            keep(partition, item, &mut builder);
+        } else if item.starts_with(&DATE_PREFIX) {
+            builder.push_control(item);
+            dates += 1;
         }
     }
-    (builder.items() > 0).then(|| builder.finish().to_vec())
+    (builder.items() > dates).then(|| builder.finish().to_vec())
 }

@@ -24,13 +24,13 @@ use std::time::Duration;
 
 use base::{lock, within};
 use bytes::Bytes;
-use edge_site::state::{ClientChange, DeliveryChange, SessionMove};
+use edge_site::state::{ClientChange, DeliveryChange, SessionMove, State};
 use edge_site::{AppendRequest, Change};
 
 use self::absence::Absence;
 pub(crate) use self::claim::{Arrival, Claimed};
 pub(crate) use self::missed::release_missed;
-pub(crate) use self::reconcile::{await_log, reconcile};
+pub(crate) use self::reconcile::reconcile;
 use crate::codec::packet::Will;
 use crate::hub::Hub;
 use crate::publish::{send_deferred_will, send_will};
@@ -102,15 +102,29 @@ async fn await_sync(hub: &Hub) {
 
 /// Sends the will of a closed connection before its session is handed over. A delayed will stays
 /// with the session, because the client may abandon its new connection.
-async fn settle_will(hub: &Arc<Hub>, client_id: &Bytes, will: Option<Will>, ends: bool) {
-    let Some(will) = will.or_else(|| hub.wills.take_loaded(client_id)) else {
-        return hub.wills.keep(client_id, None).await;
-    };
-    if ends {
-        send_will(hub, will, client_id).await;
-    } else if let Some(will) = hub.sessions.keep_will(client_id, will) {
-        send_will(hub, will, client_id).await;
+async fn settle_will(
+    hub: &Arc<Hub>,
+    client_id: &Bytes,
+    will: Option<Will>,
+    view: &View,
+    ends: bool,
+) {
+    let stays = hub.site.ask(State::moves_wills_and_starts).await == Ok(true);
+    match will.or_else(|| hub.wills.take_loaded(client_id)) {
+        Some(will) if ends || will.delay_s == 0 => return send_will(hub, will, client_id).await,
+        Some(will) if stays => match hub.sessions.keep_will(client_id, will) {
+            Some(will) => return send_will(hub, will, client_id).await,
+            None => return,
+        },
+        // A gateway of 0.9 would neither send nor clear it.
+        Some(will) => {
+            let expiry_s = view.logged.map_or(0, |logged| logged.expiry_s);
+            let wait_s = will.delay_s.min(expiry_s).into();
+            hub.wills.defer(client_id, will, wait_s, view.seen);
+        }
+        None => {}
     }
+    hub.wills.keep(client_id, None).await;
 }
 
 /// Sends the deferred wills of clients that have not come back. Runs once a second.
@@ -141,7 +155,7 @@ async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends
             acknowledged,
         )));
     }
-    settle_will(hub, client_id, will, ends).await;
+    settle_will(hub, client_id, will, view, ends).await;
     changes.push(ClientChange::HandedOver {
         to,
         place: position,
@@ -254,7 +268,7 @@ fn is_silent(hub: &Hub, gateway: u64) -> bool {
 async fn take_over_from(hub: Arc<Hub>, gone: u64) {
     // Wait for a round trip through the log, since this gateway may no longer be the leader. The
     // other gateway may come back in the meantime.
-    let _ = hub.sessions.commit_changes(Vec::new()).await;
+    let _ = hub.site.round_trip().await;
     if gone != 0 && !is_silent(&hub, gone) {
         return;
     }
@@ -265,7 +279,8 @@ async fn take_over_from(hub: Arc<Hub>, gone: u64) {
         lost.retain(|gateway| *gateway != gone);
         lost.push(gone);
     }
-    let wills = hub.wills.load(0, (gone != 0).then_some(gone)).await;
+    let failed = (gone != 0).then_some(gone);
+    let wills = hub.wills.load(0, failed, &adopted).await;
     if !adopted.is_empty() || wills > 0 {
         let (gateway, sessions) = (edge_site::node_id(gone), adopted.len());
         log::warn!(

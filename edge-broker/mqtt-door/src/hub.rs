@@ -21,7 +21,7 @@
 //! A part may depend on those listed below it, and none depends on this module. Locks are held
 //! briefly, and never across an await or while a client's bytes are parsed.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 
 use base::Live;
@@ -82,7 +82,7 @@ pub(crate) struct Hub {
     pub(crate) replays: Arc<Gauge>,
     pub(crate) answers: Semaphore,
     pub(crate) requests: ReadRequests,
-    pub(crate) searches: SearchRequests,
+    pub(crate) searches: Mutex<SearchRequests>,
     pub(crate) stall_hold: door::stall::Hold,
     read_turns: Arc<Semaphore>,
     submit: Waker,
@@ -162,7 +162,7 @@ impl Hub {
             sequencer,
             sys: Sys::default(),
             requests: ReadRequests::default(),
-            searches: SearchRequests::default(),
+            searches: Mutex::default(),
             read_turns: Arc::new(Semaphore::new(READS_MAX)),
         };
         hub.set_presence(&hub.config.get());

@@ -51,6 +51,16 @@ pub struct Message {
     pub late: Option<Box<LateMessage>>,
 }
 
+impl Message {
+    /// The empty message that clears the retained one of a topic.
+    pub(crate) fn clearing(topic: &[u8]) -> Message {
+        let mut message = Message::default();
+        message.publish.topic = Bytes::copy_from_slice(topic);
+        (message.publish.qos, message.publish.retain) = (QoS::AtLeastOnce, true);
+        message
+    }
+}
+
 /// A message of a late frame, which newer ones may precede in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LateMessage {

@@ -3,7 +3,6 @@
 //! `delivery::newest` serves the requests.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
 use edge_site::LogPosition;
 use edge_site::state::Resent;
@@ -13,10 +12,8 @@ use crate::digest::Digest;
 use crate::separation::session::PendingRepeat;
 
 /// The requests that wait for a pass over the log. A connection has one at most.
-pub(crate) type SearchRequests = Mutex<Waiting>;
-
 #[derive(Default)]
-pub(crate) struct Waiting {
+pub(crate) struct SearchRequests {
     pub(crate) requests: Vec<SearchRequest>,
     pub(crate) is_searching: bool,
 }

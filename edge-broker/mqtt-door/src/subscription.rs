@@ -462,7 +462,7 @@ impl Subscriptions {
         Some(receiver.delivery(&message, Some(position)))
     }
 
-    /// Builds the delivery of a record that a session is to get once more, unless that is at QoS 2.
+    /// Builds the delivery of a record that a session is to get once more, at QoS 1 at most.
     pub(crate) fn repeat_for(
         &self,
         session: u64,
@@ -471,8 +471,9 @@ impl Subscriptions {
     ) -> Option<Delivery> {
         let receivers = self.subscribers_of(position.frame, record, Some(session));
         let message = Arc::new(record.message()?);
-        let delivery = receivers.first()?.delivery(&message, Some(position));
-        (delivery.qos != QoS::ExactlyOnce).then_some(delivery)
+        let mut delivery = receivers.first()?.delivery(&message, Some(position));
+        delivery.qos = delivery.qos.min(QoS::AtLeastOnce);
+        Some(delivery)
     }
 
     /// Finds the sessions that get the message of a record, or have had it in any way. A retained

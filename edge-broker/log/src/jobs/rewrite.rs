@@ -125,7 +125,7 @@ fn read_all<'a, V: Values>(
         .map(|frame| read_frame(values, frame.sequence))
 }
 
-/// Returns the frame without control entries and dead batches, or `None` if nothing is left.
+/// Returns the frame with only its date and its live batches, or `None` if nothing is left.
 fn reduce(
     mut frame: Found,
     (starts, kept): Live<'_>,

@@ -13,6 +13,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use edge_site::RoundTrip;
+use edge_site::state::State;
 use smol::future::poll_once;
 
 use super::handle_moves;
@@ -56,7 +57,10 @@ async fn release(hub: &Arc<Hub>, after: u64, trip: &RoundTrip) {
     let mut starts = hub.subscriptions.settle(missed_by);
     hub.site.note_caught_up(trip);
     starts.retain(|(client, ..)| hub.sessions.knows(&client.clone().into()));
-    hub.site.store_starts(trip, starts).await;
+    if hub.site.ask(State::moves_wills_and_starts).await == Ok(true) {
+        hub.subscriptions.note_starts_stored(&starts);
+        hub.site.store_starts(trip, starts).await;
+    }
 }
 
 /// `has_claims` means that the log has decided on the claims that this gateway has submitted.

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! the session is ours and its copy is right   the connection may continue at QoS 2
-//! otherwise, with a connection                it is closed, and its will waits for the client
+//! otherwise, with a connection                it is closed. Unless another gateway has taken the
+//!                                             session, its will waits for the client
 //! otherwise, without one                      the copy is dropped, and loaded anew if it is ours
 //! ```
 //! Each round first waits until the log contains everything that this gateway has submitted. That
@@ -13,9 +14,9 @@
 //! gateway has restarted.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use base::lock;
 use bytes::Bytes;
 use edge_site::state::ClientChange;
 
@@ -38,7 +39,7 @@ pub(crate) async fn reconcile(hub: Arc<Hub>) {
     if !claims.is_in_sync() {
         await_log(&hub).await;
         hub.sessions.refresh_mark().await;
-        hub.wills.load(GRACE_MS, None).await;
+        hub.wills.load(GRACE_MS, None, &[]).await;
         let all = hub.sessions.owned_clients().await;
         all.iter()
             .for_each(|client_id| claims.invalidate(client_id));
@@ -49,8 +50,9 @@ pub(crate) async fn reconcile(hub: Arc<Hub>) {
         await_log(&hub).await;
         await_missed(&hub).await;
         check_all(&hub, &claims.invalidated_by(round), round).await;
-        if claims.has_abandoned.swap(false, Ordering::Relaxed) {
-            hub.wills.load(0, None).await;
+        let abandoned = std::mem::take(&mut *lock(&claims.abandoned));
+        if !abandoned.is_empty() {
+            hub.wills.load(0, None, &abandoned).await;
         }
     }
 }
@@ -68,7 +70,7 @@ pub(super) async fn check_now(hub: &Arc<Hub>, clients: &[Bytes]) {
 }
 
 /// Waits until the log contains everything that this gateway has submitted so far.
-pub(crate) async fn await_log(hub: &Hub) {
+async fn await_log(hub: &Hub) {
     // Without a leader the request would only go to the spool.
     while !hub.sessions.has_leader() || hub.sessions.commit_changes(Vec::new()).await.is_err() {
         smol::Timer::after(RETRY).await;
@@ -129,9 +131,9 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
 /// Replaces the copy of a session that is missing or out of date.
 pub(super) async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     let sessions = &hub.sessions;
-    let has_moved_on = view.claim.is_none() && view.foreign().is_some_and(|one| !one.is_away);
-    let signal = match has_moved_on {
-        true => Signal::Elsewhere,
+    let signal = match sessions.has_moved_on(client_id, false).await {
+        true if view.foreign().is_some_and(|one| !one.is_away) => Signal::Elsewhere,
+        true => Signal::Adopted,
         false => Signal::Outdated,
     };
     sessions.set_basis(client_id, Basis::Provisional);
@@ -162,7 +164,7 @@ async fn load_offline(hub: &Hub, client_id: &Bytes, logged: Logged) {
     }
     reload(hub, client_id, Basis::Held(logged.epoch.since)).await;
     if !logged.is_away {
-        (hub.sessions.claims.has_abandoned).store(true, Ordering::Relaxed);
+        lock(&hub.sessions.claims.abandoned).push(client_id.clone());
         hub.site.note_client(&client, ClientChange::Left);
     }
 }

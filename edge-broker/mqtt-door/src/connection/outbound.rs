@@ -108,8 +108,8 @@ impl<S: Transport> Connection<S> {
             return Ok(());
         };
         match signal {
-            // The client is connected to another gateway, so its will must not be sent.
-            Signal::Elsewhere => drop(self.protocol.take_will()),
+            // Only the gateway that has the session may send a will.
+            Signal::Elsewhere | Signal::Adopted => drop(self.protocol.take_will()),
             Signal::Outdated => self.defer_will(),
             Signal::Forgotten => self.protocol.forget(),
             _ => {}
@@ -465,7 +465,7 @@ fn close_for(signal: Signal) -> Close {
             "another connection came with the same client id",
         ),
         Signal::Elsewhere => (Reason::TAKEN_OVER, "the client went on at another gateway"),
-        Signal::Outdated => (
+        Signal::Outdated | Signal::Adopted => (
             Reason::SERVER_BUSY,
             "the site changed its session while this gateway was cut off",
         ),

@@ -4,7 +4,6 @@
 //! gateway is known only after a round trip through the log, for which all input waits.
 
 use super::{Connection, Transport};
-use crate::cluster::await_log;
 
 impl<S: Transport> Connection<S> {
     /// Blocks the input if it has to wait, and returns whether it does.
@@ -17,7 +16,9 @@ impl<S: Transport> Connection<S> {
         }
         let (hub, client_id) = (self.hub.clone(), self.protocol.client_id().clone());
         self.blocked.stall = Some(Box::pin(async move {
-            hub.stall_hold.pass(await_log(&hub)).await;
+            (hub.stall_hold
+                .pass(async { _ = hub.site.round_trip().await }))
+            .await;
             let stall_s = undecided.map_or(0, |it| it.since.elapsed().as_secs());
             let is_long = stall_s >= hub.config.get().mqtt.will_after_s;
             hub.sessions.has_moved_on(&client_id, is_long).await

@@ -34,16 +34,19 @@ async fn correct(hub: &Hub, topic: &[u8], last_sent: Digest) {
     hub.retained.caught_up(hub.retained.now()).await;
     let find = || hub.retained.index().find(topic, Moment::MAX);
     let before = find();
-    let Ok(Some(current)) = hub.retained.lookup(topic, &hub.expiry).await else {
-        return;
+    let mut message = match hub.retained.lookup(topic, &hub.expiry).await {
+        Ok(Some(current)) => Message::clone(&current),
+        Ok(None) if before.is_none() => Message::clearing(topic),
+        _ => return,
     };
-    // Subscribers have got any message that came during the read, and must not go back behind it.
-    if find() != before || Digest::of(&current.publish.payload) == last_sent {
+    if find() != before {
+        // Subscribers must not go back behind a message that came during the read.
+        return (hub.retained.index().corrections).handle_sent(topic, last_sent);
+    }
+    if Digest::of(&message.publish.payload) == last_sent {
         return;
     }
-    let mut message = Message::clone(&current);
     (message.publish.qos, message.proposal) = (QoS::AtMostOnce, 0);
-    let make = || Arc::new(message);
-    let subscriptions = &hub.subscriptions;
-    subscriptions.deliver_live(topic, &current.client_id, Moment::MAX, make);
+    let client_id = message.client_id.clone();
+    (hub.subscriptions).deliver_live(topic, &client_id, Moment::MAX, || Arc::new(message));
 }

@@ -45,10 +45,8 @@ impl Retained {
     /// Hides the retained message of a topic, also while the disk takes no record that clears it.
     pub(crate) fn clear_in_memory(&self, topic: &Bytes, order: &TopicOrder) {
         if self.index().find(topic, Moment::MAX).is_some() {
-            let mut empty = Message::default();
-            empty.publish.topic = Bytes::copy_from_slice(topic);
             let place = AppendNumber::outside(order, Storage::MemoryOnly);
-            self.make_visible(&Arc::new(empty), place);
+            self.make_visible(&Arc::new(Message::clearing(topic)), place);
         }
     }
 

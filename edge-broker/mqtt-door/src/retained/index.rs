@@ -30,7 +30,8 @@ use edge_site::{RecordDate, Stamp, TopicId};
 
 pub(crate) use self::in_memory::Allowance;
 use self::in_memory::InMemory;
-use crate::codec::packet::QoS;
+use crate::codec::packet::{Publish, QoS};
+use crate::digest::Digest;
 use crate::message::Message;
 use crate::order::AppendNumber;
 use crate::position::moment::Moment;
@@ -456,10 +457,13 @@ impl RetainedIndex {
         stamp: Stamp,
     ) -> Moment {
         let since = self.next_moment(committed);
-        self.corrections.handle_newest(&message.publish.topic);
-        // If the message was held back for long, its record may already have been applied.
-        if !append.is_up_to(self.append) {
-            self.entry(&message.publish.topic).ahead = Some(Box::new(Ahead {
+        let Publish { topic, payload, .. } = &message.publish;
+        if append.is_stored_by(self.append) {
+            // It was held back for so long that its record, and perhaps a later one, is applied.
+            self.corrections.handle_sent(topic, Digest::of(payload));
+        } else if !append.is_up_to(self.append) {
+            self.corrections.handle_newest(topic);
+            self.entry(topic).ahead = Some(Box::new(Ahead {
                 since,
                 message: message.clone(),
                 append,

@@ -88,9 +88,7 @@ impl Retained {
 
     /// Whether the index may lack a message of this size although nobody has cleared it.
     pub(crate) fn may_lack(&self, bytes: usize) -> bool {
-        let bytes_max = self
-            .topic()
-            .map_or(0, |log| log.config.max_message_bytes as usize);
+        let bytes_max = (self.topic()).map_or(0, |log| log.config.max_message_bytes as usize);
         bytes > bytes_max || !self.index().missing.is_empty()
     }
 }

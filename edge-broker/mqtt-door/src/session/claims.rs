@@ -31,8 +31,8 @@ pub(crate) struct Claims {
     locked: Mutex<HashMap<Bytes, Arc<base::Signal>>>,
     /// Whether the log has everything that this gateway submitted before it restarted.
     is_in_sync: AtomicBool,
-    /// Whether a session has come without its client, and may have brought a delayed will.
-    pub(crate) has_abandoned: AtomicBool,
+    /// The sessions that have come without their clients, and may have brought delayed wills.
+    pub(crate) abandoned: Mutex<Vec<Bytes>>,
     /// When the site was last seen with a leader. Initially this is the gateway's start time.
     pub(super) leader_seen_ms: AtomicU64,
 }
@@ -58,7 +58,7 @@ impl Claims {
             wakeup: bounded(1),
             locked: Mutex::default(),
             is_in_sync: AtomicBool::new(is_in_sync),
-            has_abandoned: AtomicBool::new(false),
+            abandoned: Mutex::default(),
             leader_seen_ms: AtomicU64::new(0),
         }
     }

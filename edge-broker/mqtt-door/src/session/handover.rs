@@ -167,7 +167,8 @@ impl SessionStore {
             let gateway = state.clients.gateway_of(&client);
             gateway.is_some_and(|it| ![0, own].contains(&it)) && (is_connected || !is_long_silence)
         });
-        has_moved.await.unwrap_or_default()
+        // With an open claim, the log still names the gateway of an earlier connection.
+        has_moved.await.unwrap_or_default() && self.claims.claim_of(client_id).is_none()
     }
 
     /// Requests a session from another gateway, and waits for the handover. If the call is

@@ -18,7 +18,7 @@
 mod deferred;
 mod judge;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -180,12 +180,13 @@ impl Wills {
         // The start of a stored will is in site time, which no frame has shown yet.
         let site_ms = self.site.ask(|state| state.monotonic_time_ms()).await;
         self.retained.note_site_time(site_ms.unwrap_or_default());
-        self.load(GRACE_MS, None).await;
+        self.load(GRACE_MS, None, &[]).await;
     }
 
     /// Loads the wills that this gateway has to send and does not know, also those of a gateway
-    /// that is `gone`. They are due at a time since the start. Returns their number.
-    pub(crate) async fn load(&self, due_ms: u64, gone: Option<u64>) -> usize {
+    /// that is `gone`, and of sessions that have `arrived`. They are due at a time since the start.
+    /// Returns their number.
+    pub(crate) async fn load(&self, due_ms: u64, gone: Option<u64>, arrived: &[Bytes]) -> usize {
         let (own, is_alone) = (self.site.store_id(), !self.site.has_peers());
         let all = self.read().await;
         let ours = self.site.ask(move |state| {
@@ -200,12 +201,13 @@ impl Wills {
         let (mut stored, now_ms) = (lock(&self.stored), self.monitor.now_ms());
         let waits = |loaded: &Option<Box<Loaded>>| loaded.as_ref().is_some_and(|it| it.1 > now_ms);
         stored.retain(|client_id, loaded| !waits(loaded) || ours.contains_key(client_id));
+        let arrived = HashSet::<_>::from_iter(arrived);
         // The will of a connection that has ended here may be on its way out of the log.
         let is_started = self.is_started.swap(true, Ordering::Relaxed);
         ours.retain(|client_id, logged| {
             let is_recent =
                 is_started && logged.gateway == own && logged.stored_ms >= self.started_ms;
-            !stored.contains_key(client_id) && !is_recent
+            !stored.contains_key(client_id) && (!is_recent || arrived.contains(client_id))
         });
         let count = ours.len();
         for (client_id, Logged { will, .. }) in ours {

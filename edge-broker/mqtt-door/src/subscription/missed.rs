@@ -143,6 +143,14 @@ impl Subscriptions {
             .collect()
     }
 
+    /// Leaves these starts to the log, which knows how far their sessions come elsewhere.
+    pub(crate) fn note_starts_stored(&self, starts: &[(String, String, u64)]) {
+        let recent = &mut self.tree_mut().recent;
+        for (client, filter, _) in starts {
+            recent.handle_stored(&(client.clone().into(), filter.clone().into()));
+        }
+    }
+
     /// Takes the subscriptions of a session whose retained values may be outdated.
     pub(crate) fn take_stale_retained(&self, mailbox: &Mailbox) -> Vec<StaleRetained> {
         let mut tree = self.tree_mut();

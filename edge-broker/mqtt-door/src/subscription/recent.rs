@@ -189,6 +189,11 @@ impl RecentSubscriptions {
         })
     }
 
+    /// Records that the log has the true start of a subscription.
+    pub(super) fn handle_stored(&mut self, key: &Key) {
+        (self.by_key.get_mut(key).into_iter()).for_each(|one| one.is_new = false);
+    }
+
     /// When the subscriptions were made whose start is not final.
     pub(super) fn unsettled(&self) -> impl Iterator<Item = Instant> {
         let unsettled = self.by_key.values().filter(|one| one.settled.is_none());

@@ -457,6 +457,12 @@ impl State {
         self.level >= Level::SEVENTH && !self.members.list.is_empty()
     }
 
+    /// Whether all gateways let a stored will and the start of a subscription move with the
+    /// session: from log level 12 on.
+    pub fn moves_wills_and_starts(&self) -> bool {
+        self.level >= Level::TWELFTH
+    }
+
     /// Whether frames say when their messages were accepted: in a site, from log level 11 on.
     pub fn dates_frames(&self) -> bool {
         self.level >= Level::DELIVERIES && self.members.list.len() > 1

@@ -13,7 +13,7 @@ use self::transactions::ReadCommitted;
 use crate::model::arrival::Late;
 use crate::model::commits::Commits;
 use crate::model::committed_frame::CommittedFrame;
-use crate::model::{Control, FrameReadError, Level};
+use crate::model::{Control, FrameReadError};
 use crate::shell::frame_cache::{Found, WithProposal};
 use crate::shell::notify::Listener;
 use crate::shell::shared::Shared;
@@ -187,10 +187,10 @@ impl CommittedFrame {
     }
 }
 
-/// The mark of a late frame, if this item is that. Entries of other levels are not decoded.
+/// The mark of a late frame, if this item is that. Other entries are not decoded.
 fn late_of(item: &Item) -> Option<Late> {
     match item {
-        Item::Control(bytes) if bytes.first() == Some(&Level::DELIVERIES.0) => {
+        Item::Control(bytes) if bytes.starts_with(&edge_log::DATE_PREFIX) => {
             match Control::decode(bytes) {
                 Ok(Control::Late(late)) => Some(late),
                 _ => None,

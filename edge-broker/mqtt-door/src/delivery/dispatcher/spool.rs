@@ -90,9 +90,7 @@ async fn dispatch(hub: &Hub, proposal: Arc<SpooledProposal>) {
     let mut count = 0;
     for decoded in decode_from(hub, &proposal, LogPosition::start_of(u64::MAX)) {
         for (position, record) in decoded.spooled_messages() {
-            let receivers = hub
-                .subscriptions
-                .receivers_of_record(position, &record, None);
+            let receivers = (hub.subscriptions).receivers_of_record(position, &record, None);
             (receivers.iter()).for_each(|one| one.mailbox.note_spooled(proposal.number));
             count += 1 + receivers.len();
             if count >= DELIVERED_AT_ONCE {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Entry, Moment, Page, PageLimits, RetainedIndex, Source};
-use crate::codec::packet::QoS;
 use crate::message::Message;
 
 /// The last frame before the skipped ones, and the start of the subscription.
@@ -50,10 +49,6 @@ impl RetainedIndex {
         if logged.is_message {
             return Some(Source::Logged(logged.offset));
         }
-        let mut clearing = Message::default();
-        clearing.publish.topic = Bytes::copy_from_slice(topic);
-        clearing.publish.qos = QoS::AtLeastOnce;
-        clearing.publish.retain = true;
-        Some(Source::Memory(Arc::new(clearing)))
+        Some(Source::Memory(Arc::new(Message::clearing(topic))))
     }
 }

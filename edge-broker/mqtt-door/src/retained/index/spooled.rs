@@ -35,7 +35,7 @@ impl RetainedIndex {
             one.is_superseded = !self.apply(one, frame);
             if was_value == Some(one.is_superseded) {
                 // Its frame dates it more exactly than its stamp did.
-                self.corrections.handle_sent(&one.topic, Digest::of(b""));
+                self.corrections.handle_sent(&one.topic, Digest(0));
             }
         }
         self.log_spooled(proposal, found);
@@ -66,6 +66,9 @@ impl RetainedIndex {
         let (now, last) = (self.now(committed), self.append);
         for found in found.iter().filter(|found| found.qos != QoS::ExactlyOnce) {
             self.forget_value(&found.topic);
+            if !found.was_live() && self.is_ahead(&found.topic) {
+                (self.corrections).handle_sent(&found.topic, Digest::of(&found.payload));
+            }
             // A QoS 0 message keeps the moment at which it first became visible.
             let ahead = self.entry(&found.topic).ahead(last);
             let ahead = ahead.filter(|_| found.was_live() || !found.is_message);
@@ -129,10 +132,7 @@ impl RetainedIndex {
     /// Whether a topic's value has entered the log after this frame, or still has to.
     pub(crate) fn has_value_after(&self, topic: &[u8], frame: u64) -> bool {
         let logged = self.entries.get(topic).and_then(|it| it.logged.as_ref());
-        let is_spooled = self
-            .spooled
-            .get(topic)
-            .is_some_and(|it| it.heard_ms.is_none());
+        let is_spooled = (self.spooled.get(topic)).is_some_and(|it| it.heard_ms.is_none());
         is_spooled || logged.is_some_and(|it| it.frame() > frame)
     }
 

@@ -241,22 +241,12 @@ impl Wills {
                 let foreign = logged(record).filter(|logged| logged.gateway != own);
                 self.judge.change(|births| match &foreign {
                     Some(logged) => {
-                        // A will that was stored without a time has that of its frame.
-                        let since_ms = match logged.will.heard {
-                            Some(_) => self.judge.dead(&logged.will).first_ms,
-                            None => self.frame_ms(frame),
-                        };
+                        let since_ms = self.judge.dead(&logged.will).first_ms;
                         births.handle_connect(client_id, Some(&logged.will), Source::Log, since_ms);
                     }
                     None => births.handle_end(client_id, Source::Log),
                 });
             }
         }
-    }
-
-    fn frame_ms(&self, frame: &CommittedFrame) -> i64 {
-        let set_back = self.site.set_back();
-        let site_ms = set_back.monotonic_ms(frame.index, frame.site_time_ms);
-        site_ms.map_or(i64::MIN, |site_ms| self.judge.local_ms(site_ms))
     }
 }

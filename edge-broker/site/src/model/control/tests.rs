@@ -175,3 +175,14 @@ fn what_is_not_known_is_not_guessed() {
     assert_eq!(unknown(&known[..known.len() - 1]), 1);
     assert_eq!(unknown(&[&known[..], &[0]].concat()), 1);
 }
+
+#[test]
+fn the_log_knows_the_date_of_a_late_frame_by_its_first_bytes() {
+    let late = Control::Late(Late {
+        proposal: 7,
+        seen: 5,
+        accepted_ms: 1000,
+        clock_behind_ms: None,
+    });
+    assert!(late.encode().starts_with(&edge_log::DATE_PREFIX));
+}

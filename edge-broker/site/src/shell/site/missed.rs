@@ -100,7 +100,7 @@ impl Site {
     }
 
     /// Waits for a frame of this gateway to be committed, and returns when it was submitted.
-    async fn round_trip(&self) -> Result<u64, Refused> {
+    pub async fn round_trip(&self) -> Result<u64, Refused> {
         loop {
             let began_ms = read_clocks().mono_ms;
             // Without a leader the request would only go to the spool.

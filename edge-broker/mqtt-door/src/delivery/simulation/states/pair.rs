@@ -220,21 +220,11 @@ impl Gateway {
 /// What clients do.
 impl Pair {
     pub(super) fn set_valve(&mut self, gateway: u64, qos: QoS) {
-        // A message at QoS 0 waits until the earlier ones of its topic have been delivered.
-        let waits = |it: &Frame| {
-            let is_ahead = it.record.as_ref().is_some_and(|it| it.qos != qos);
-            is_ahead
-                && it.proposal > self.logged_proposal
-                && !self.from_spool.contains(&it.proposal)
-        };
-        let is_live_here = gateway == FOLLOWER && qos == QoS::AtMostOnce;
-        if is_live_here && self.proposals.iter().any(waits) {
-            return;
-        }
         let payload = Bytes::from(self.valves.len().to_string());
         self.valves.push((self.now_ms, gateway, payload.clone()));
         let record = self.record(gateway, VALVE, payload.clone(), qos);
-        if is_live_here {
+        // It does not wait for the earlier messages of its topic, as after a second.
+        if gateway == FOLLOWER && qos == QoS::AtMostOnce {
             let append = AppendNumber::known(self.gateway(gateway).last_proposal + 1);
             let message = Arc::new(Message {
                 publish: retained(VALVE, payload.clone(), qos),
