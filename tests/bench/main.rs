@@ -65,7 +65,7 @@ pub struct Options {
     #[arg(long, value_name = "FILE", default_value = env!("CARGO_BIN_EXE_edge-broker"))]
     pub program: PathBuf,
     /// A second build, for `brokers`, `light`, `large`, `button`, `one-client`, `acting`,
-    /// `instructions`, `kafka-rates`, `bill` and `untraced`
+    /// `instructions`, `kafka-rates`, `bill`, `site-slow` and `untraced`
     #[arg(long, visible_alias = "beside", value_name = "FILE")]
     pub before: Option<PathBuf>,
     /// A bare broker for `light` and `large`; its arguments are a port and a folder

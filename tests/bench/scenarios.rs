@@ -29,6 +29,7 @@ mod returning;
 mod sinks;
 mod site;
 mod site_killed;
+mod site_slow;
 mod slow_card;
 mod start;
 mod untraced;
@@ -283,6 +284,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "site-killed",
         about: "the gateway that leads dies: the first PUBACK at another one",
         run: site_killed::run,
+    },
+    Scenario {
+        name: "site-slow",
+        about: "delivery in a pair at 20 msg/s while every sync takes 150 ms longer",
+        run: site_slow::run,
     },
 ];
 

@@ -132,7 +132,7 @@ pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
     for (client_id, will, seen) in hub.wills.take_deferred() {
         let hub = hub.clone();
         let send = async move {
-            let is_unclaimed = hub.sessions.claimed_in(&client_id).await <= seen;
+            let is_unclaimed = hub.sessions.claimed(&client_id).await.0 <= seen;
             if is_unclaimed && !hub.clients.is_served(&client_id) {
                 send_deferred_will(&hub, will, &client_id).await;
             } else if !hub.clients.is_connected(&client_id) {

@@ -242,13 +242,13 @@ fn decode_records(batch: &RecordBatch, recency: Option<Recency>) -> Vec<Found> {
         let expiry_s = message.as_ref().and_then(MqttRecord::expiry_s);
         let (stamp, has_own_date) = Stamp::of(&record);
         let frame = recency.filter(|_| !has_own_date);
-        let (mut mark, mut will) = (None, None);
-        let mut is_repeated_birth = false;
-        for (name, text) in record.headers() {
-            mark = mark.or(text.filter(|_| name == PRESENCE));
-            will = will.or_else(|| Dead::parse(text.filter(|_| name == STAMP)?));
-            is_repeated_birth |= name == STAMP && text == Some(BIRTH_MARK.as_bytes());
-        }
+        let marks = || (record.headers()).filter_map(|it| it.1.filter(|_| it.0 == STAMP));
+        let has_mark = |mark: &str| marks().any(|it| it == mark.as_bytes());
+        let of_cleared = || has_mark(record::LIVE_MARK).then_some(QoS::AtMostOnce);
+        let (qos, mark) = (
+            message.as_ref().map(MqttRecord::qos),
+            record.header(PRESENCE),
+        );
         let client = message.as_ref().map(|message| message.client_id);
         let presence = client.zip(mark).map(|(client, mark)| PresenceRecord {
             client: Bytes::copy_from_slice(client),
@@ -256,13 +256,13 @@ fn decode_records(batch: &RecordBatch, recency: Option<Recency>) -> Vec<Found> {
         });
         Some(Found {
             presence: presence.map(Box::new),
-            will,
-            is_repeated_birth,
+            will: marks().find_map(Dead::parse),
+            is_repeated_birth: has_mark(BIRTH_MARK),
             is_superseded: false,
             date: RecordDate { stamp, frame },
             offset: record.offset,
             is_message: record.value.is_some(),
-            qos: message.map_or(QoS::AtLeastOnce, |message| message.qos()),
+            qos: qos.or_else(of_cleared).unwrap_or(QoS::AtLeastOnce),
             stored_ms: record.timestamp_ms,
             expiry_s,
             sender: records.bytes().slice_ref(client.unwrap_or_default()),

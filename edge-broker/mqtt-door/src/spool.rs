@@ -59,10 +59,7 @@ impl Recent {
 }
 
 pub(crate) fn bytes_of(proposal: &SpooledProposal) -> usize {
-    let batches = proposal
-        .batches
-        .iter()
-        .map(|(_, batch)| batch.bytes().len());
+    let batches = proposal.batches.iter().map(|it| it.1.bytes().len());
     PROPOSAL_BYTES + batches.sum::<usize>()
 }
 

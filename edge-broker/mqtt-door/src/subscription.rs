@@ -386,6 +386,18 @@ impl Subscriptions {
         self.put_live(&receivers, &[(Source::Live { after_frame }, make())])
     }
 
+    /// Delivers a message once more at QoS 0. For a group it would be a second job.
+    pub(crate) fn deliver_again(&self, message: Message) {
+        let is_group = |it: &Mailbox| shared::filter_of(&it.client_id).is_some();
+        let wants = |_: &_, it: &Mailbox| (!is_group(it)).then_some(Interest::New);
+        let receivers = self.receivers(&message.publish.topic, &message.client_id, None, wants);
+        let after_frame = self.dispatching();
+        self.put_live(
+            &receivers,
+            &[(Source::Live { after_frame }, message.into())],
+        );
+    }
+
     /// Delivers unretained QoS 0 messages of one topic and sender with one lookup.
     pub(crate) fn deliver_all_live(
         &self,

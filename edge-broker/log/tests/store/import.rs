@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use edge_log::sim::MemDisk;
-use edge_log::{DiskError, Entry, Store, TopicPartition};
+use edge_log::{
+    DATE_PREFIX, DiskError, Entry, Frame, FrameBuilder, FrameHeader, Item, Store, TopicPartition,
+};
 
 use crate::support::{
     append, batch, checkpoint, entry, frame, maintain, offsets, open, partition, persist,
@@ -219,4 +221,25 @@ fn an_import_without_room_begins_anew_once_much_of_it_is_dead() {
     copy(&mut store, 0).unwrap();
     store.close();
     check(&disk.restarted());
+}
+
+#[test]
+fn a_copy_keeps_the_date_of_a_frame_and_no_other_control_entry() {
+    let (mut store, _) = open(&MemDisk::new(1));
+    for index in 1..=2 {
+        let mut builder = FrameBuilder::new(&FrameHeader::decode(&frame(1, &[])).unwrap());
+        builder.push_control(&DATE_PREFIX);
+        builder.push_control(b"other");
+        builder.push_batch(partition(0), &batch(index - 1, 1, 10, b"1"));
+        persist(&mut store, entry(index as u64, 1, builder.finish()));
+    }
+    let starts = BTreeMap::from([(partition(0), 1)]);
+    let left = store.reader().frames_alive(1, 3, 20_000, &starts).unwrap();
+    let [alive] = &left.entries[..] else {
+        panic!("a date alone is not copied");
+    };
+    let items: Vec<_> = Frame::decode(alive.data.clone()).unwrap().items().collect();
+    assert!(
+        matches!(&items[..], [Item::Control(date), Item::Batch { .. }] if date[..] == DATE_PREFIX)
+    );
 }

@@ -133,7 +133,7 @@ pub(super) async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     let sessions = &hub.sessions;
     let signal = match sessions.has_moved_on(client_id, false).await {
         true if view.foreign().is_some_and(|one| !one.is_away) => Signal::Elsewhere,
-        true => Signal::Adopted,
+        true => Signal::Adopted(sessions.claimed(client_id).await.1),
         false => Signal::Outdated,
     };
     sessions.set_basis(client_id, Basis::Provisional);
@@ -143,6 +143,12 @@ pub(super) async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     let was_connected = close(hub, client_id, signal).await;
     if sessions.is_in_use(client_id) {
         smol::Timer::after(RELEASE_WAIT).await;
+    }
+    // No other gateway knows the delayed will of a connection whose open claim has won.
+    let has_won = view.claim.is_some() && view.logged.is_some_and(|it| it.is_ours);
+    if let Some(will) = (sessions.prepare_handover(client_id).1).filter(|_| has_won) {
+        let wait_s = will.delay_s.into();
+        hub.wills.defer(client_id, will, wait_s, view.seen);
     }
     sessions.forget(client_id);
     if was_connected || sessions.knows(client_id) {

@@ -66,9 +66,7 @@ impl<S> Connection<S> {
         (self.catch_up, self.spool, self.repeater) = (None, None, None);
         self.retained = RetainedStream::default();
         let session = self.protocol.session();
-        self.hub
-            .sessions
-            .discard(&self.mailbox, session, session.cause_of_end());
+        (self.hub.sessions).discard(&self.mailbox, session, session.cause_of_end());
         self.protocol.release_resources();
     }
 

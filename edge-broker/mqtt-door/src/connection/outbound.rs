@@ -8,7 +8,7 @@ use edge_site::state::{Acknowledged, ClientChange};
 
 use super::retained::RetainedStream;
 use super::{Connection, Polled, Transport};
-use crate::codec::packet::{Limit, Reason, Version};
+use crate::codec::packet::{Heard, Limit, Reason, Version};
 use crate::codec::text::is_accepted;
 use crate::delivery::catch_up::{CatchUp, CatchUpStep, SpoolReader};
 use crate::delivery::shared;
@@ -32,9 +32,7 @@ impl<S: Transport> Connection<S> {
                 shared::join(hub, &self.mailbox, subscription, &self.protocol);
                 continue;
             }
-            let moment = hub
-                .subscriptions
-                .add(&self.mailbox, subscription, &hub.retained);
+            let moment = (hub.subscriptions).add(&self.mailbox, subscription, &hub.retained);
             let is_sys = subscription.filter.filter.starts_with(sys::PREFIX);
             if is_sys && hub.config.get().mqtt.sys_interval_s > 0 {
                 let now_ms = hub.monitor.now_ms();
@@ -108,23 +106,23 @@ impl<S: Transport> Connection<S> {
             return Ok(());
         };
         match signal {
-            // Only the gateway that has the session may send a will.
-            Signal::Elsewhere | Signal::Adopted => drop(self.protocol.take_will()),
-            Signal::Outdated => self.defer_will(),
+            // The client is connected to another gateway, so its will must not be sent.
+            Signal::Elsewhere => drop(self.protocol.take_will()),
+            Signal::Outdated => self.defer_will(0),
+            Signal::Adopted(at_ms) => self.defer_will(at_ms),
             Signal::Forgotten => self.protocol.forget(),
             _ => {}
         }
         Err(close_for(signal))
     }
 
-    /// Defers the will of a client that is expected to reconnect. The will is sent if it does not.
-    fn defer_will(&mut self) {
-        if let Some(will) = self.protocol.take_will() {
-            let hub = &self.hub;
-            let client_id = self.protocol.client_id();
-            let wait_s = hub.config.get().mqtt.will_after_s.max(will.delay_s.into());
-            let seen = hub.site.committed_index();
-            hub.wills.defer(client_id, will, wait_s, seen);
+    /// Defers the will of a client that is expected to reconnect, if it was heard since this time.
+    fn defer_will(&mut self, since_ms: u64) {
+        let is_old = |it| matches!(it, Heard::Here { last_ms, .. } if last_ms < since_ms);
+        if let Some(will) = (self.protocol.take_will()).filter(|it| !it.heard.is_some_and(is_old)) {
+            let wait_s = (self.hub.config.get().mqtt.will_after_s).max(will.delay_s.into());
+            let seen = self.hub.site.committed_index();
+            (self.hub.wills).defer(self.protocol.client_id(), will, wait_s, seen);
         }
     }
 
@@ -141,7 +139,7 @@ impl<S: Transport> Connection<S> {
         if will_topic.is_some_and(|topic| self.hub.retained.is_from_other_gateway(topic)) {
             // The retained message may be the client's last status and not its will, so the will is
             // still needed.
-            self.defer_will();
+            self.defer_will(0);
             return Err(close_for(Signal::Outdated));
         }
         if session.outbox.is_on_hold() {
@@ -465,7 +463,7 @@ fn close_for(signal: Signal) -> Close {
             "another connection came with the same client id",
         ),
         Signal::Elsewhere => (Reason::TAKEN_OVER, "the client went on at another gateway"),
-        Signal::Outdated | Signal::Adopted => (
+        Signal::Outdated | Signal::Adopted(_) => (
             Reason::SERVER_BUSY,
             "the site changed its session while this gateway was cut off",
         ),

@@ -256,8 +256,13 @@ impl Dispatcher {
 
 async fn deliver_batch(hub: &Hub, decoded: &DecodedBatch<'_>, is_foreign: bool, burst: &mut Burst) {
     let mut run = Run::default();
+    let may_correct = !hub.retained.index().corrections.is_empty();
     for (position, record) in decoded.messages(is_foreign) {
         burst.count += 1;
+        if may_correct && !record.is_retained() {
+            // A retained value must not follow a message that may be newer.
+            (hub.retained.index().corrections).handle_newest(&record.topic);
+        }
         if record.was_live && hub.retained.index().is_replaced_at_qos_0(&record.topic) {
             continue;
         }

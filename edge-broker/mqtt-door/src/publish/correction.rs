@@ -47,6 +47,5 @@ async fn correct(hub: &Hub, topic: &[u8], last_sent: Digest) {
         return;
     }
     (message.publish.qos, message.proposal) = (QoS::AtMostOnce, 0);
-    let client_id = message.client_id.clone();
-    (hub.subscriptions).deliver_live(topic, &client_id, Moment::MAX, || Arc::new(message));
+    hub.subscriptions.deliver_again(message);
 }

@@ -20,12 +20,11 @@ impl Retained {
     /// made before the returned moment get it live, and later ones get it from the index.
     pub(crate) fn make_visible(&self, message: &Arc<Message>, append: AppendNumber) -> Moment {
         let allowance = (append.storage() != Storage::Appended).then(|| self.allowance());
-        let stamp = self.stamp(&message.publish.topic).unwrap_or_default();
         // Read the committed frame under the index lock, so that moments are monotonic.
         let mut index = self.index();
         let committed = self.site.committed_index();
         let Some(allowance) = allowance else {
-            return index.make_visible(committed, message, append, stamp);
+            return index.make_visible(committed, message, append);
         };
         let since = index.next_moment(committed);
         let fits = index.keep(message, since, &append, allowance);

@@ -128,7 +128,6 @@ struct Ahead {
     since: Moment,
     message: Arc<Message>,
     append: AppendNumber,
-    stamp: Stamp,
 }
 
 /// A record of `_retained`.
@@ -278,11 +277,7 @@ impl RetainedIndex {
     /// Approximates the frame of a record from before the restart. It only has to be later than the
     /// frames of all subscriptions that were made before the record.
     pub(super) fn frame_of(&self, offset: i64) -> u64 {
-        let before = self
-            .awaiting
-            .iter()
-            .rev()
-            .find(|moment| moment.offset <= offset);
+        let before = self.awaiting.iter().rfind(|it| it.offset <= offset);
         before.map_or(0, |moment| moment.frame + 1)
     }
 
@@ -454,7 +449,6 @@ impl RetainedIndex {
         committed: u64,
         message: &Arc<Message>,
         append: AppendNumber,
-        stamp: Stamp,
     ) -> Moment {
         let since = self.next_moment(committed);
         let Publish { topic, payload, .. } = &message.publish;
@@ -467,7 +461,6 @@ impl RetainedIndex {
                 since,
                 message: message.clone(),
                 append,
-                stamp,
             }));
         }
         since

@@ -20,7 +20,7 @@ use edge_site::{
 };
 
 use super::Retained;
-use crate::codec::packet::Publish;
+use crate::codec::packet::{Publish, QoS};
 use crate::message::{AsRecord, Message, STAMP, name};
 
 /// Returns the ack level of a publish: the route's level, but at least `disk` with the retain flag.
@@ -54,6 +54,8 @@ const STAMP_BYTES: usize = 48;
 /// The mark of a birth that a gateway repeats. Like that of a will, it is a header before the stamp
 /// and with the stamp's name, so no version passes it on as a user property.
 pub(crate) const BIRTH_MARK: &str = "birth";
+/// The mark of a record that clears its topic at QoS 0.
+pub(super) const LIVE_MARK: &str = "live";
 
 /// The record of a retained message, with its stamp as the last header if it has one.
 pub(crate) struct RetainedRecord<'a> {
@@ -74,6 +76,7 @@ impl<'a> RetainedRecord<'a> {
 
     /// Adds the mark of a will or of a repeated birth, if this is one.
     pub(crate) fn of_will(self, will_mark: Option<&'a str>) -> RetainedRecord<'a> {
+        let will_mark = will_mark.or(self.will_mark);
         RetainedRecord { will_mark, ..self }
     }
 
@@ -109,10 +112,11 @@ impl Retained {
         publish: &'a Publish,
         client_id: &'a Bytes,
     ) -> RetainedRecord<'a> {
+        let is_live = publish.qos == QoS::AtMostOnce;
         RetainedRecord {
             record: self.unstamped(topic, publish, client_id),
             presence_mark: None,
-            will_mark: None,
+            will_mark: (publish.payload.is_empty() && is_live).then_some(LIVE_MARK),
             stamp: self.stamp(&publish.topic).map(|stamp| stamp.to_string()),
         }
     }
@@ -154,8 +158,7 @@ impl Retained {
             return record;
         }
         self.monitor.count_limit("max.message.bytes", 1);
-        self.site
-            .count_dropped(LossCause::TooLarge, Some(topic.id), 1);
+        (self.site).count_dropped(LossCause::TooLarge, Some(topic.id), 1);
         if self.monitor.should_log(client_id, "retained too large") {
             log::warn!(
                 "client {}: a retained message is delivered, but not kept, because it takes \

@@ -62,9 +62,8 @@ impl Retained {
 
     /// Whether the retained message of a topic has the stamp of another gateway.
     pub(crate) fn is_from_other_gateway(&self, topic: &[u8]) -> bool {
-        let stamp = self.index().newest(topic).map(|(.., stamp)| stamp);
-        stamp
-            .is_some_and(|it| it.site_ms != 0 && it != Stamp::new(it.site_ms, self.site.store_id()))
+        let stamp = self.index().newest(topic).unwrap_or_default().2;
+        stamp.site_ms != 0 && stamp != Stamp::new(stamp.site_ms, self.site.store_id())
     }
 
     /// Fetches the site time, and whether frames have dates.
@@ -118,10 +117,8 @@ impl Retained {
             }
         }
         let is_empty = request.items.is_empty();
-        let is_stored = !is_empty
-            && async { self.site.append(request).await?.await }
-                .await
-                .is_ok();
+        let stored = async { self.site.append(request).await?.await };
+        let is_stored = !is_empty && stored.await.is_ok();
         self.await_committed().await;
         is_stored
     }

@@ -69,6 +69,10 @@ impl Corrections {
         self.0.remove(topic);
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Takes the topics whose value `is_decided`, each with the payload that was sent last.
     pub(crate) fn poll(&mut self, is_decided: impl Fn(&[u8]) -> bool) -> Vec<(Box<[u8]>, Digest)> {
         Vec::from_iter(self.0.extract_if(.., |topic, _| is_decided(topic)))

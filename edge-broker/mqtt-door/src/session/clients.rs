@@ -59,8 +59,8 @@ pub(crate) enum Signal {
     Elsewhere,
     /// The site changed the client's session while this gateway was cut off.
     Outdated,
-    /// The same, and another gateway has sent its will or has seen the client leave.
-    Adopted,
+    /// The same, and since this time another gateway answers for its will.
+    Adopted(u64),
     /// The gateway is short of memory, and no other client holds as much of it.
     HoldsMost,
     /// The client has stopped reading, and others wait for the memory of its large message.
@@ -400,7 +400,7 @@ impl Clients {
     ) -> Option<Arc<base::Signal>> {
         let clients = lock(&self.connected);
         let client = clients.get(client_id).filter(|one| one.mailbox.is_some())?;
-        if !matches!(signal, Signal::Outdated | Signal::Adopted) {
+        if !matches!(signal, Signal::Outdated | Signal::Adopted(_)) {
             self.monitor.counters.taken_over.add(1);
         }
         client.signal_slot.notify(signal);

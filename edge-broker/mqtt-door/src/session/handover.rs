@@ -150,11 +150,14 @@ impl SessionStore {
         self.site.append(request).await
     }
 
-    /// The frame in which a client's session was last claimed or adopted. 0 means unknown.
-    pub(crate) async fn claimed_in(&self, client_id: &Bytes) -> u64 {
-        let client = string(client_id);
-        let epoch = self.site.ask(move |state| state.clients.epoch_of(&client));
-        epoch.await.unwrap_or_default().claimed
+    /// The frame in which a client's session was last claimed or adopted, and its time here.
+    pub(crate) async fn claimed(&self, client_id: &Bytes) -> (u64, u64) {
+        let (client, now_ms) = (string(client_id), self.monitor.now_ms());
+        let found = self.site.ask(move |state| {
+            let frame = state.clients.epoch_of(&client).claimed;
+            (frame, now_ms.saturating_sub(state.ages.ran_since_ms(frame)))
+        });
+        found.await.unwrap_or_default()
     }
 
     /// Whether a client has connected to another gateway since it was last here. After a long

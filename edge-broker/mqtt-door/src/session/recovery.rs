@@ -203,9 +203,7 @@ impl SessionStore {
             .outbox
             .expect_repeats_until(self.sent_until(persistent));
         let dispatching = || self.subscriptions.dispatching().max(committed);
-        let mut first = self
-            .first_frame(persistent)
-            .max(known_position.unwrap_or(0));
+        let mut first = (self.first_frame(persistent)).max(known_position.unwrap_or(0));
         let restore_start = |filter| self.subscriptions.restore_start(&mailbox, filter);
         let earlier_start = session.filters().filter_map(restore_start).min();
         let mut next_frame = first;
@@ -326,9 +324,7 @@ impl SessionStore {
         for (first, batch) in frame.batches_from(start, is_ordinary) {
             let decoded = DecodedBatch::committed(&routes, topics, frame, first, batch);
             for (position, record) in decoded.messages(false) {
-                let receivers = self
-                    .subscriptions
-                    .receivers_of_record(position, &record, None);
+                let receivers = (self.subscriptions).receivers_of_record(position, &record, None);
                 for receiver in receivers {
                     if let Some(backlog) = found.get_mut(&receiver.mailbox.id) {
                         let bytes = record.delivery_bytes() as u64;

@@ -357,11 +357,8 @@ impl SessionStore {
         let mut frames = self.site.frames(Some(0)).read_committed();
         for (from, to) in ranges {
             if frames.next_index() < from {
-                frames = self
-                    .site
-                    .frames(Some(from))
-                    .reading(READ_BYTES)
-                    .read_committed();
+                let from_there = self.site.frames(Some(from));
+                frames = from_there.reading(READ_BYTES).read_committed();
             }
             while frames.next_index() <= to {
                 match frames.next_committed().await {

@@ -227,11 +227,7 @@ impl Subscriptions {
     ) -> bool {
         let generation = |mailbox: &Mailbox| mailbox.generation.load(Ordering::Relaxed);
         let is_later = |other: &Mailbox| generation(other) > generation(holder);
-        let has_later = self
-            .tree()
-            .mailboxes
-            .get(&session)
-            .is_some_and(|it| is_later(it));
+        let has_later = (self.tree().mailboxes.get(&session)).is_some_and(|it| is_later(it));
         let only = (!has_later).then_some(session);
         let receivers = self.receivers_of_record(position, record, only);
         receivers.iter().any(|Receiver { mailbox, .. }| {

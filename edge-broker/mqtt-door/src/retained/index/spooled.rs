@@ -28,19 +28,22 @@ impl RetainedIndex {
         let (proposal, last_append) = own.unwrap_or_default();
         for one in &mut *found {
             let spooled = (self.spooled.get(&one.topic[..])).filter(|it| it.proposal == proposal);
-            let logged = self.newest(&one.topic).map(|(.., stamp)| stamp);
-            let was_value = spooled
-                .zip(logged)
-                .map(|(it, stamp)| it.is_newer_than(stamp));
+            let logged = self.newest(&one.topic).unwrap_or_default().2;
+            let was_value = spooled.map(|it| it.is_newer_than(logged));
             one.is_superseded = !self.apply(one, frame);
+            let is_sent_now = was_value.is_none() && self.is_sent_from_log(one, own.is_some());
             if was_value == Some(one.is_superseded) {
                 // Its frame dates it more exactly than its stamp did.
                 self.corrections.handle_sent(&one.topic, Digest(0));
+            } else if is_sent_now && !one.is_superseded {
+                self.corrections.handle_newest(&one.topic);
             }
         }
         self.log_spooled(proposal, found);
-        for one in found.iter().filter(|one| !one.date.stamp.is_copy()) {
-            if self.may_be_sent_last(one, own.is_some()) {
+        for one in &*found {
+            // This gateway sends its own messages at QoS 0 ahead of the log.
+            let is_overtaken = self.is_ahead(&one.topic) || self.spooled_live(&one.topic).is_some();
+            if is_overtaken && self.is_sent_from_log(one, own.is_some()) {
                 (self.corrections).handle_sent(&one.topic, Digest::of(&one.payload));
             }
         }
@@ -48,15 +51,10 @@ impl RetainedIndex {
         self.pass(frame, last_append);
     }
 
-    /// Whether the subscribers here may end on a record that is not the newest, because this
-    /// gateway sends its own messages at QoS 0 ahead of the log.
-    fn may_be_sent_last(&self, found: &Found, is_own: bool) -> bool {
-        if is_own && found.was_live() {
-            return found.is_superseded;
-        }
-        let is_skipped = found.was_live() && self.is_replaced_at_qos_0(&found.topic);
-        let follows_spooled = (self.spooled.get(&found.topic[..])).is_some_and(|it| it.was_live);
-        !is_skipped && (follows_spooled || self.is_ahead(&found.topic))
+    /// Whether the subscribers here get the message of a record from its frame.
+    fn is_sent_from_log(&self, found: &Found, is_own: bool) -> bool {
+        let is_left_out = || is_own || self.is_replaced_at_qos_0(&found.topic);
+        !(found.date.stamp.is_copy() || found.was_live() && is_left_out())
     }
 
     /// Makes the records of a spooled proposal visible. QoS 2 records are skipped, because the
@@ -71,10 +69,10 @@ impl RetainedIndex {
             }
             // A QoS 0 message keeps the moment at which it first became visible.
             let ahead = self.entry(&found.topic).ahead(last);
-            let ahead = ahead.filter(|_| found.was_live() || !found.is_message);
+            let since = (ahead.filter(|_| found.was_live())).map_or(now, |it| it.since);
             let spooled = Spooled {
                 proposal,
-                since: ahead.map_or(now, |ahead| ahead.since),
+                since,
                 is_message: found.is_message,
                 was_live: found.was_live(),
                 heard_ms: found.will.map(|it| it.last_ms),
@@ -117,16 +115,15 @@ impl RetainedIndex {
         }
     }
 
-    /// Whether a message of this gateway at QoS 0 will replace a topic's logged record. Subscribers
+    /// Whether a message at QoS 0 in the spool will replace a topic's logged record. Subscribers
     /// here have had it at once, and do not get it from the log.
     pub(crate) fn is_replaced_at_qos_0(&self, topic: &[u8]) -> bool {
-        let Some(entry) = self.entries.get(topic) else {
-            return false;
-        };
-        let spooled = self.spooled.get(topic).filter(|it| it.was_live);
-        let ahead = entry.ahead(self.append).map(|it| it.stamp);
-        let stamp = ahead.or(spooled.map(|it| it.stamp));
-        stamp.is_some_and(|it| !it.is_older_than(entry.stamp()))
+        let logged = self.newest(topic).unwrap_or_default().2;
+        (self.spooled_live(topic)).is_some_and(|it| it.is_newer_than(logged))
+    }
+
+    fn spooled_live(&self, topic: &[u8]) -> Option<&Spooled> {
+        self.spooled.get(topic).filter(|it| it.was_live)
     }
 
     /// Whether a topic's value has entered the log after this frame, or still has to.
@@ -143,8 +140,8 @@ impl RetainedIndex {
     /// If a topic's newest record in the spool is a will of this proposal, returns the first frame
     /// whose message can stay in its place. Those from `next_frame` on have not been delivered.
     pub(crate) fn spooled_will(&self, topic: &[u8], proposal: u64, next_frame: u64) -> Option<u64> {
-        let will = (self.spooled.get(topic)).filter(|it| it.proposal == proposal)?;
-        will.heard_ms?;
+        let is_its_will = |it: &&Spooled| it.proposal == proposal && it.heard_ms.is_some();
+        let will = self.spooled.get(topic).filter(is_its_will)?;
         // A gateway that has caught up can have the birth while the will still waits.
         let logged = self.entries.get(topic)?.logged.as_ref();
         let birth = logged.filter(|it| will.may_yield_to(it.stamp()));

@@ -59,7 +59,7 @@ fn make_visible(index: &mut RetainedIndex, name: &str, payload: &'static str) ->
         client_id,
         ..Message::default()
     });
-    index.make_visible(index.frame, &message, append.number(), Stamp::default());
+    index.make_visible(index.frame, &message, append.number());
     append
 }
 

@@ -117,9 +117,8 @@ impl SessionStore {
         let changes = stored.replace(Some(&checkpoint));
         *lock(&group.watched) = Some(checkpoint);
         // After a failure the next check tries again.
-        let _ = self
-            .submit_changes(string(&group.mailbox.client_id), changes)
-            .await;
+        let name = string(&group.mailbox.client_id);
+        let _ = self.submit_changes(name, changes).await;
     }
 
     pub(super) fn stop_watching(&self, group: &Group) {

@@ -148,9 +148,10 @@ impl Judge {
     }
 
     fn dead(&self, will: &Will) -> Dead {
+        let local_ms = |site_ms: i64| site_ms.saturating_sub(self.offset_ms());
         let (first_ms, last_ms) = match will.heard {
             Some(Heard::Here { first_ms, last_ms }) => (first_ms as i64, last_ms as i64),
-            Some(Heard::Logged { site_ms }) => (self.local_ms(site_ms), self.local_ms(site_ms)),
+            Some(Heard::Logged { site_ms }) => (local_ms(site_ms), local_ms(site_ms)),
             None => (i64::MIN, i64::MIN),
         };
         Dead {
@@ -169,7 +170,7 @@ impl Judge {
             qos: found.qos,
             at_ms: match found.date.site_ms() {
                 0 => i64::MAX,
-                site_ms => self.local_ms(site_ms),
+                site_ms => site_ms - self.offset_ms(),
             },
             dead: found.will.map(|it| it.shifted(-self.offset_ms())),
             is_repeated_birth: found.is_repeated_birth,
@@ -196,11 +197,6 @@ impl Judge {
 
     fn offset_ms(&self) -> i64 {
         self.site_offset_ms.load(Ordering::Relaxed)
-    }
-
-    /// Converts a site time to the time since this gateway started.
-    fn local_ms(&self, site_ms: i64) -> i64 {
-        site_ms.saturating_sub(self.offset_ms())
     }
 }
 

@@ -232,7 +232,7 @@ impl Pair {
             });
             let index = &mut self.gateways[1].index;
             index.expect(&message.publish.topic, append.clone());
-            let moment = index.make_visible(self.committed, &message, append, record.stamp);
+            let moment = index.make_visible(self.committed, &message, append);
             self.send_live(VALVE, payload, moment, None);
         }
         self.propose(gateway, Some(record), None);
