@@ -41,9 +41,10 @@ impl RetainedIndex {
         }
         self.log_spooled(proposal, found);
         for one in &*found {
-            // This gateway sends its own messages at QoS 0 ahead of the log.
+            // Own messages at QoS 0 are sent ahead of the log, also to later subscriptions.
             let is_overtaken = self.is_ahead(&one.topic) || self.spooled_live(&one.topic).is_some();
-            if is_overtaken && self.is_sent_from_log(one, own.is_some()) {
+            let is_sent = self.is_sent_from_log(one, own.is_some());
+            if is_sent && is_overtaken || !is_sent && own.is_some() && one.is_superseded {
                 (self.corrections).handle_sent(&one.topic, Digest::of(&one.payload));
             }
         }
