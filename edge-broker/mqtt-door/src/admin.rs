@@ -26,9 +26,9 @@ use edge_site::{LossCause, TopicError};
 pub use self::import::{StoredMessage, TakenOver};
 pub use self::top_n::Listed;
 use self::top_n::TopN;
-use crate::codec::packet::{Publish, QoS};
 use crate::codec::topic::shared;
 use crate::hub::Hub;
+use crate::message::Message;
 use crate::retained::{PAGE, RetainedInfo};
 use crate::session::clients::ClientInfo;
 use crate::session::{SessionInfo, SessionState};
@@ -362,12 +362,7 @@ fn subscriptions(
 }
 
 async fn clear(hub: Arc<Hub>, topic: Bytes) -> Result<(), TopicError> {
-    let empty = Publish {
-        qos: QoS::AtLeastOnce,
-        retain: true,
-        topic,
-        ..Publish::default()
-    };
+    let empty = Message::clearing(&topic).publish;
     let stored = publish::store(&hub, &empty, &Bytes::from_static(OWN_CLIENT_ID)).await;
     stored.map(drop)
 }

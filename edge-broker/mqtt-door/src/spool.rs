@@ -112,10 +112,8 @@ impl Spool {
     /// The last proposal that the log has at this moment. Its frame may not be dispatched yet.
     pub(crate) async fn committed(&self) -> u64 {
         let own = self.site.store_id();
-        // `intake` has the number of the next proposal that the log expects from each gateway.
-        let next = self.site.ask(move |state| state.intake.get(&own).copied());
-        // The query fails only if the site is stopping.
-        next.await.ok().flatten().unwrap_or(0).saturating_sub(1)
+        let logged = self.site.ask(move |state| state.logged_proposal(own));
+        logged.await.unwrap_or(0)
     }
 
     /// Records that all frames up to that of this proposal are dispatched.

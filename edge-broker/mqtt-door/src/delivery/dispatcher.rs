@@ -151,6 +151,10 @@ impl Dispatcher {
                 (hub.subscriptions
                     .start_stored(&hub.site, &hub.retained, frame.index))
                 .await;
+                if frame.late.is_some() {
+                    // Its receipts precede it, and sessions that catch up need them, too.
+                    hub.sessions.follow_early_deliveries().await;
+                }
                 let values = hub.retained.follow(&frame, proposal);
                 hub.wills.follow(&frame, &values);
                 self.dispatch(hub, &frame, proposal).await;
@@ -176,10 +180,6 @@ impl Dispatcher {
     }
 
     async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, proposal: u64) {
-        if frame.late.is_some() {
-            // The receipts for its messages precede it, and sessions that catch up need them, too.
-            hub.sessions.follow_early_deliveries().await;
-        }
         hub.subscriptions.set_dispatching(frame.index);
         self.refresh_interest(hub);
         let start = LogPosition::start_of(frame.index);
@@ -265,6 +265,9 @@ async fn deliver_batch(hub: &Hub, decoded: &DecodedBatch<'_>, is_foreign: bool, 
         }
         if record.was_live && hub.retained.index().is_replaced_at_qos_0(&record.topic) {
             continue;
+        }
+        if is_foreign && record.is_retained() {
+            (hub.retained.index()).note_delivered(&record.topic, record.payload());
         }
         if !run.accepts(&record) {
             run.deliver(hub, burst);

@@ -70,9 +70,7 @@ fn clear_retained(hub: &Hub, topic: &Bytes, client_id: &Bytes) {
     };
     let tombstone = hub.retained.record(&log, &empty, client_id);
     let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
-    request
-        .items
-        .push(log.partition(0), wall_ms(), tombstone.parts());
+    (request.items).push(log.partition(0), wall_ms(), tombstone.parts());
     // If the site refuses it, the next message of the topic tries again.
     drop(hub.site.try_append(request));
 }

@@ -452,6 +452,11 @@ impl State {
         self.level = level.max(self.level);
     }
 
+    /// The last proposal of a gateway that the log has.
+    pub fn logged_proposal(&self, gateway: u64) -> u64 {
+        (self.intake.get(&gateway)).map_or(0, |next| next.saturating_sub(1))
+    }
+
     /// Whether the sessions of MQTT clients have epochs: in a site, from log level 7 on.
     pub fn has_epochs(&self) -> bool {
         self.level >= Level::SEVENTH && !self.members.list.is_empty()

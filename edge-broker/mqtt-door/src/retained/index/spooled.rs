@@ -52,6 +52,13 @@ impl RetainedIndex {
         self.pass(frame, last_append);
     }
 
+    /// A message at QoS 0 can overtake a frame even between its records.
+    pub(crate) fn note_delivered(&mut self, topic: &[u8], payload: &[u8]) {
+        if self.is_ahead(topic) {
+            self.corrections.handle_sent(topic, Digest::of(payload));
+        }
+    }
+
     /// Whether the subscribers here get the message of a record from its frame.
     fn is_sent_from_log(&self, found: &Found, is_own: bool) -> bool {
         let is_left_out = || is_own || self.is_replaced_at_qos_0(&found.topic);
