@@ -17,6 +17,8 @@ const MARK: &str = "yard/mark";
 
 /// Longer than the gateways' estimates of the site time differ.
 const LATER: Duration = Duration::from_millis(500);
+/// The log can date an acknowledgement so much too late, if its link is slow when it returns.
+const RECEIPT_ERROR_MAX: Duration = Duration::from_secs(1);
 /// The position of a session reaches the log within this time, and so does a repeat its client.
 const QUIET: Duration = Duration::from_secs(3);
 
@@ -172,7 +174,7 @@ fn open_from_a_spool_and_close(is_retained: bool) {
 
     // When the shared address moves, its old gateway sees no end of the connection.
     let _old_connection = moved.go_to(1);
-    sleep(LATER);
+    sleep(LATER + RECEIPT_ERROR_MAX);
     command(1, "CLOSE");
     for gate in [&mut moved, &mut persistent, &mut clean] {
         gate.read_until("CLOSE");

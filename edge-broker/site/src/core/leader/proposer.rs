@@ -302,7 +302,7 @@ fn encode<'c>(
     for entry in time.entries(proposal, replica) {
         frame.push_control(&entry.encode());
     }
-    entries.for_each(|entry| frame.push_control(&entry.encode()));
+    entries.for_each(|entry| frame.push_control(&time.aged(entry, proposal).encode()));
     for (tp, batch) in batches {
         frame.push_batch(*tp, batch.bytes());
     }

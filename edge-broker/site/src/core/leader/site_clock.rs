@@ -5,14 +5,19 @@
 //! continues from the time in the log. It is only set back to a trusted date, and the log records
 //! that step.
 
+use std::borrow::Cow;
+
 use crate::core::{AWAY_MS, Replica};
 use crate::model::age::Moment;
 use crate::model::arrival::{LATE_MS, Late};
+use crate::model::clients::{ClientChange, DeliveryChange};
 use crate::model::{ClockTrust, Control, Level, Now, Proposal};
 
 /// How far site time may be ahead of the wall clock before it is set back. The clocks of two
 /// gateways always differ a little.
 const AHEAD_MS_MAX: i64 = 2000;
+/// A gateway's estimate of the site time is too early by less than this, or it would have spooled.
+const ESTIMATE_ERROR_MS_MAX: u64 = 1000;
 
 /// The clock of this gateway's frames.
 #[derive(Default)]
@@ -143,12 +148,38 @@ impl FrameTime {
         entries.filter(|entry| entry.level() <= self.level)
     }
 
+    /// Returns an entry of a proposal as it goes into the frame. A receipt has aged on its way.
+    pub fn aged<'c>(&self, entry: &'c Control, proposal: &Proposal) -> Cow<'c, Control> {
+        use {ClientChange::Delivery, DeliveryChange::Received};
+        let Control::Client { client, changes } = entry else {
+            return Cow::Borrowed(entry);
+        };
+        let [Delivery(Received { receipt, age_ms })] = &changes[..] else {
+            return Cow::Borrowed(entry);
+        };
+        let (client, receipt) = (client.clone(), receipt.clone());
+        let age_ms = age_ms + self.at_leader_ms(proposal) + self.on_link_ms(proposal).unwrap_or(0);
+        let changes = vec![Delivery(Received { receipt, age_ms })];
+        Cow::Owned(Control::Client { client, changes })
+    }
+
+    fn at_leader_ms(&self, proposal: &Proposal) -> u64 {
+        proposal.received_ms.map_or(0, |ms| self.at.boot_ms - ms)
+    }
+
+    /// How long a proposal has surely been on its link. The gateway's estimate can be too early.
+    fn on_link_ms(&self, proposal: &Proposal) -> Option<u64> {
+        let arrival = proposal.arrival.filter(|it| it.is_exact)?;
+        let known_ms = arrival.waited_ms? + self.at_leader_ms(proposal) + ESTIMATE_ERROR_MS_MAX;
+        let age_ms = u64::try_from(self.monotonic_ms - arrival.site_ms).ok()?;
+        (self.jumped_to_ms < arrival.site_ms).then(|| age_ms.saturating_sub(known_ms))
+    }
+
     /// The mark for the frame of a proposal whose requests have waited.
     fn lateness(&self, proposal: &Proposal, replica: &Replica) -> Option<Late> {
         let arrival = proposal.arrival?;
         let in_queue_ms = proposal.boot_ms.saturating_sub(arrival.boot_ms);
-        let at_leader_ms = proposal.received_ms.map_or(0, |ms| self.at.boot_ms - ms);
-        let waited_ms = arrival.waited_ms.unwrap_or(in_queue_ms) + at_leader_ms;
+        let waited_ms = arrival.waited_ms.unwrap_or(in_queue_ms) + self.at_leader_ms(proposal);
         let latest_ms = self.monotonic_ms.saturating_sub_unsigned(waited_ms);
         // The gateway's estimate is the better one, because the proposal can wait on its way, too.
         // But it knows nothing of the time for which the gateway was down, or of a new date.
@@ -178,5 +209,71 @@ impl FrameTime {
             accepted_ms,
             clock_behind_ms: its_wall_ms.map(|it| self.wall_ms.saturating_sub(it)),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::arrival::Arrival;
+    use crate::model::clients::SpoolReceipt;
+
+    fn receipt(age_ms: u64) -> Control {
+        let receipt = SpoolReceipt {
+            gateway: 2,
+            proposals: 1..=1,
+            filters: 0,
+            position: 0,
+        };
+        Control::Client {
+            client: "gate".to_owned(),
+            changes: vec![ClientChange::Delivery(DeliveryChange::Received {
+                receipt,
+                age_ms,
+            })],
+        }
+    }
+
+    #[test]
+    fn a_receipt_ages_on_the_link_and_at_the_leader() {
+        // The message has waited for 5 s at its gateway, and for 300 ms at the leader.
+        let proposal = Proposal {
+            store_id: 2,
+            boot_id: 2,
+            boot_ms: 0,
+            number: 1,
+            notes: Vec::new(),
+            requests: Vec::new(),
+            left_spool_ms: Some(0),
+            arrival: Some(Arrival {
+                seen: 0,
+                site_ms: 10_000,
+                is_exact: true,
+                boot_ms: 0,
+                waited_ms: Some(5000),
+            }),
+            received_ms: Some(700),
+        };
+        let aged = |on_link_ms: i64, jumped_to_ms| {
+            let time = FrameTime {
+                term: 1,
+                site_ms: 0,
+                wall_ms: 0,
+                at: Moment {
+                    boot_ms: 1000,
+                    ..proposal.built_at()
+                },
+                idle_ms: 0,
+                set_back_ms: 0,
+                monotonic_ms: 15_300 + on_link_ms,
+                jumped_to_ms,
+                is_ready: true,
+                level: Level::NEWEST,
+            };
+            time.aged(&receipt(4000), &proposal).into_owned()
+        };
+        assert_eq!(aged(900, 0), receipt(4300));
+        assert_eq!(aged(3000, 0), receipt(6300));
+        assert_eq!(aged(3000, 12_000), receipt(4300));
     }
 }
