@@ -60,17 +60,16 @@ impl Answer {
         question: Question,
         may_read: MayRead,
     ) -> Result<Answer, Stopping> {
-        let snapshot = history.snapshot().await?;
         let filter = Filter::of_subscription(question.filter.as_bytes());
         let source = match question.subject {
             Subject::History => {
-                let messages = snapshot.messages().matching(Some(filter));
+                let messages = history.snapshot().await?.messages().matching(Some(filter));
                 let messages = messages.within(Some(question.since_ms), question.until_ms);
                 Source::Messages(Box::new(messages.read(Direction::Forwards, question.from)))
             }
             Subject::Last => {
                 let after = Bytes::from(question.after.clone());
-                Source::Values(Box::new(snapshot.last_values(filter, after)))
+                Source::Values(Box::new(history.last_values(filter, after).await?))
             }
         };
         let columns = match (question.every_ms, &question.field) {

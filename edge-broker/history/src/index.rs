@@ -18,6 +18,7 @@ use edge_site::{CommittedFrame, LogPosition, RETAINED, Recency, Site, TopicParti
 use routes::Kind;
 use serde::{Deserialize, Serialize};
 
+use crate::kept_copy::{KEPT, Origin};
 use crate::selection::{Tally, everywhere};
 use crate::{Direction, Found, Selection};
 
@@ -26,7 +27,7 @@ const TOPICS_MAX: usize = 20_000;
 const NAME_BYTES_MAX: usize = 2 << 20;
 
 /// The memory of a topic besides its name and its runs.
-const TOPIC_BYTES: usize = 160;
+const TOPIC_BYTES: usize = 176;
 
 /// Decoding the frames of a pack takes ten times as long as unpacking it. So the index also knows
 /// which stretch of this many frames has a topic, if only one has.
@@ -86,38 +87,80 @@ pub(crate) struct Candidate {
     pub offset: i64,
     pub recency: Recency,
     pub payload_bytes: u32,
-    /// Whether it is an empty retained message, or the tombstone of a retained one.
+    /// Whether it is an empty retained message, or the tombstone of a copy.
     pub clears: bool,
+    /// Whether it was published at QoS 0.
+    pub was_live: bool,
+    pub role: Role,
+}
+
+/// What a record is to its MQTT topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Role {
+    Message,
+    /// A record of `_retained`.
+    Retained,
+    /// The kept copy of a message, which was in this frame. The recency is that message's.
+    Kept(u64),
 }
 
 impl Candidate {
     /// Returns the MQTT topic of which a record can be the last value, with its description.
     pub fn of<'f>(found: &'f Found<'_>, site: &Site) -> Option<(&'f [u8], Candidate)> {
-        let (view, is_copy) = (found.view, &*found.topic.name == RETAINED);
-        let topic = if is_copy {
-            view.record.key?
-        } else if !found.topic.is_internal() && view.is_remembered() {
-            view.topic()?
-        } else {
-            return None;
-        };
-        let candidate = Candidate {
+        let view = found.view;
+        let mut candidate = Candidate {
             frame: found.position.frame,
             offset: found.position.offset,
             recency: found.recency(site),
             payload_bytes: found.payload().len() as u32,
-            clears: found.payload().is_empty() && (is_copy || view.is_retained()),
+            clears: found.clears(),
+            was_live: view.qos() == 0,
+            role: Role::Message,
         };
-        Some((topic, candidate))
+        match &*found.topic.name {
+            RETAINED => {
+                (candidate.role, candidate.clears) = (Role::Retained, found.payload().is_empty())
+            }
+            KEPT => {
+                let origin = Origin::of(&view.record);
+                candidate.role = Role::Kept(origin.map_or(0, |it| it.frame));
+                candidate.recency = origin.map_or(candidate.recency, |it| it.recency);
+                candidate.clears = origin.is_none();
+            }
+            _ if found.topic.is_internal() || !view.can_be_last_value() => return None,
+            _ => return Some((view.topic()?, candidate)),
+        }
+        Some((view.record.key?, candidate))
     }
 
+    /// A kept copy in the place of its message. Any other record stays as it is.
+    pub fn as_message(self) -> Candidate {
+        let Role::Kept(frame) = self.role else {
+            return self;
+        };
+        let role = Role::Message;
+        Candidate {
+            frame,
+            role,
+            ..self
+        }
+    }
+
+    /// Of two kept copies, the later one counts, as it does for compaction.
     pub fn rank(&self, partition: TopicPartition) -> (LogPosition, Recency) {
         let position = LogPosition {
             frame: self.frame,
             partition,
             offset: self.offset,
         };
-        (position, self.recency)
+        let is_late = self.recency.is_late && !matches!(self.role, Role::Kept(_));
+        (
+            position,
+            Recency {
+                is_late,
+                ..self.recency
+            },
+        )
     }
 }
 

@@ -8,9 +8,9 @@
 //! work does not grow with the log. If there are too many topics for it, each page is collected
 //! from all slices.
 
-mod table;
+pub(crate) mod table;
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,12 +21,13 @@ use edge_site::{Held, LogPosition};
 use smol::lock::MutexGuardArc;
 
 pub use self::table::LastValue;
-use self::table::Table;
+use self::table::{Place, Table};
+use crate::early::value::EarlyValue;
 use crate::index::Candidate;
 use crate::indexes::UNUSED_MAX;
 use crate::reader::frames_of;
 use crate::selection::{Tally, everywhere};
-use crate::{Cause, Direction, Filter, Found, Gap, Selection, Snapshot, Stopping};
+use crate::{Cause, Direction, Filter, Found, Gap, History, Selection, Snapshot, Stopping};
 
 /// The most topics that a table has.
 const TOPICS_MAX: usize = 20_000;
@@ -58,7 +59,7 @@ impl Cache {
     fn validate(&mut self, all: &Selection, slices: &[SliceSpan]) -> &mut Known {
         let routes = all.snapshot.routes.digest();
         let present: HashSet<u64> = slices.iter().map(|slice| slice.number).collect();
-        let is_there = |it: &LastValue| present.contains(&it.slice) && all.has(it.position());
+        let is_there = |it: &Place| present.contains(&it.slice) && all.has(it.position());
         self.0.take_if(|known| {
             let is_valid = match &known.table {
                 Some(table) => table.all(is_there),
@@ -160,9 +161,9 @@ fn fold(table: &mut Table, all: &Selection, slice: &SliceSpan) -> Vec<Gap> {
         return vec![Gap::somewhere(Cause::Stopping)];
     };
     let mut add = |topic: &[u8], tp, run: &_, candidate: &Candidate| {
-        let value = LastValue::new(tp, (slice.number, *run), *candidate);
-        if let Some(part) = all.parts.get(&tp).filter(|_| all.has(value.position())) {
-            table.add(topic, value, part.topic.is_internal());
+        let place = Place::new(tp, (slice.number, *run), *candidate);
+        if all.has(place.position()) {
+            table.add(topic, place);
         }
     };
     let mut next = *slice.frames.start();
@@ -197,8 +198,10 @@ fn fold(table: &mut Table, all: &Selection, slice: &SliceSpan) -> Vec<Gap> {
 
 /// The last values of the topics that match a filter, in the order of their names.
 pub struct LastValues {
-    /// The messages, and the copies of the retained ones.
+    /// The messages, and their copies.
     all: Arc<Selection>,
+    /// This is `None` if only the log counts, and not the time of the question.
+    early: Option<BTreeMap<Bytes, Arc<EarlyValue>>>,
     filter: Filter,
     page: VecDeque<(Bytes, LastValue)>,
     /// The topic after which the next page begins, or `None` after the last page.
@@ -207,12 +210,22 @@ pub struct LastValues {
     held: Held,
 }
 
+impl History {
+    /// The present last values of the topics that match a filter and sort behind `after`. Each is
+    /// what a subscriber here has had last, unless that has expired.
+    pub async fn last_values(&self, filter: Filter, after: Bytes) -> Result<LastValues, Stopping> {
+        let present = self.present(&filter).await?;
+        Ok((present.snapshot.last_values(filter, after)).at_present(present.values))
+    }
+}
+
 impl Snapshot {
-    /// The last values of the topics that match a filter and sort behind `after`. A value can be
-    /// newer than the snapshot, unless that is from [`Snapshot::before`].
+    /// The last values that the log has, also expired ones. A value can be newer than the snapshot,
+    /// unless that is from [`Snapshot::before`].
     pub fn last_values(&self, filter: Filter, after: Bytes) -> LastValues {
         LastValues {
-            all: Arc::new(self.messages_and_retained()),
+            all: Arc::new(self.messages_and_copies()),
+            early: None,
             filter,
             page: VecDeque::new(),
             after: Some(after),
@@ -223,6 +236,11 @@ impl Snapshot {
 }
 
 impl LastValues {
+    pub(crate) fn at_present(mut self, early: BTreeMap<Bytes, Arc<EarlyValue>>) -> LastValues {
+        self.early = Some(early);
+        self
+    }
+
     /// Whether no topic is left.
     pub fn is_done(&self) -> bool {
         self.page.is_empty() && self.after.is_none()
@@ -238,14 +256,17 @@ impl LastValues {
         if self.page.is_empty()
             && let Some(after) = self.after.take()
         {
-            let table = self.collect(after).await?;
+            let mut table = self.collect(after).await?;
+            for (topic, value) in self.early.iter().flatten() {
+                table.add_early(topic, value);
+            }
             self.held.set(table.bytes());
-            (self.page, self.after) = table.finish();
+            (self.page, self.after) = table.finish(self.all.snapshot.site().store_id());
         }
         let mut bytes = 0;
         let fits = |(topic, value): &&(Bytes, LastValue)| {
             let had_room = bytes < CHUNK_BYTES;
-            bytes += topic.len() + value.payload_bytes() + size_of::<LastValue>();
+            bytes += topic.len() + value.bytes();
             had_room
         };
         let count = self.page.iter().take_while(fits).count();
@@ -256,9 +277,14 @@ impl LastValues {
     pub async fn read<T: Send + 'static>(
         &mut self,
         places: Vec<LastValue>,
-        convert: impl FnMut(&Found<'_>) -> Option<T> + Send + 'static,
+        mut convert: impl FnMut(&Found<'_>) -> Option<T> + Send + 'static,
     ) -> Result<Vec<Option<T>>, Stopping> {
         let (all, log) = (Selection::clone(&self.all), self.all.snapshot.log()?);
+        let site = self.early.is_some().then(|| all.snapshot.site().clone());
+        let convert = move |found: &Found<'_>| {
+            let has_expired = site.as_ref().is_some_and(|site| found.has_expired(site));
+            (!has_expired).then(|| convert(found))?
+        };
         let read = move || read(&all.for_subscribers(), &*log, &places, convert);
         let (converted, gaps) = self.all.snapshot.history.work(read).await;
         self.gaps.extend(gaps);
@@ -322,12 +348,16 @@ fn read<T>(
     places: &[LastValue],
     mut convert: impl FnMut(&Found<'_>) -> Option<T>,
 ) -> (Vec<Option<T>>, Vec<Gap>) {
-    let mut converted = Vec::from_iter(places.iter().map(|_| None));
-    let mut in_log_order = Vec::from_iter(places.iter().enumerate());
+    let mut converted = Vec::from_iter(places.iter().map(|value| match value {
+        LastValue::Early(early) => early.visit(&mut convert),
+        LastValue::Logged(_) => None,
+    }));
+    let logged = (places.iter().enumerate()).filter_map(|(at, it)| Some((at, it.place()?)));
+    let mut in_log_order = Vec::from_iter(logged);
     in_log_order.sort_unstable_by_key(|(_, place)| place.position());
     let mut tally = Tally::default();
     for group in in_log_order.chunk_by(|one, other| one.1.run == other.1.run) {
-        let frame_of = |(_, place): &(usize, &LastValue)| place.position().frame;
+        let frame_of = |(_, place): &(usize, &Place)| place.position().frame;
         let is_wanted = |index| group.binary_search_by_key(&index, frame_of).is_ok();
         let Ok(frames) = frames_of(log, &group[0].1.run, &is_wanted) else {
             tally.gaps.push(Gap::somewhere(Cause::Damaged));

@@ -10,12 +10,18 @@
 //! has the last message of each MQTT topic. Both see the log as of one [`Snapshot`], and in its
 //! order, also across partitions. The indexes only save reading: each record is checked when it is
 //! read, and a slice without an index is scanned.
+//!
+//! Two modules add to the last values: `early` has what the log does not have yet, and `kept` has
+//! what it no longer has.
 
 mod answer;
+mod early;
 mod feed;
 mod gap;
 mod index;
 mod indexes;
+mod kept;
+mod kept_copy;
 mod last;
 mod pointer;
 mod reader;
@@ -32,9 +38,12 @@ use routes::RoutesNow;
 use smol::lock::Semaphore;
 
 pub use answer::{Answer, Format, MayRead, Question, Subject};
+pub use early::Early;
+pub use early::journal::Mark;
 pub use feed::{Chunk, Feed, Replay};
 pub use gap::{Cause, Gap};
 use indexes::Indexes;
+pub use kept::Named;
 pub use last::{LastValue, LastValues};
 pub use pointer::Pointer;
 pub use reader::Reader;
@@ -61,6 +70,7 @@ struct Shared {
     site: Site,
     routes: RoutesNow,
     indexes: Indexes,
+    early: Early,
     last_values: Arc<smol::lock::Mutex<last::Cache>>,
     followers: Mutex<updates::Followers>,
     turns: Arc<Semaphore>,
@@ -71,6 +81,7 @@ impl History {
     pub fn new(site: Site, routes: RoutesNow) -> History {
         History(Arc::new(Shared {
             indexes: Indexes::new(site.memory()),
+            early: Early::new(&site),
             last_values: Arc::default(),
             followers: Mutex::default(),
             turns: Arc::new(Semaphore::new(TURNS_MAX)),
@@ -82,6 +93,11 @@ impl History {
     /// The site whose log this is.
     pub fn site(&self) -> &Site {
         &self.0.site
+    }
+
+    /// What subscribers have had before the log.
+    pub fn early(&self) -> &Early {
+        &self.0.early
     }
 
     /// Runs a step of reading on a blocking thread, when it is its turn.

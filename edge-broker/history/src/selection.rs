@@ -10,6 +10,7 @@ use edge_site::{
 use routes::{AHEAD_MS_MAX, View};
 use rustc_hash::FxHashMap;
 
+use crate::kept_copy::KEPT;
 use crate::{Cause, Gap, Snapshot};
 
 /// Says whether an MQTT topic is wanted.
@@ -53,7 +54,7 @@ pub enum Direction {
 
 /// A record that a selection has found.
 pub struct Found<'a> {
-    /// Its topic of the log.
+    /// Its topic of the log. That has no name if the message is not in the log yet.
     pub topic: &'a Topic,
     /// Its place in the log.
     pub position: LogPosition,
@@ -63,7 +64,7 @@ pub struct Found<'a> {
     pub time_ms: i64,
     /// The record and its meaning.
     pub view: &'a View<'a>,
-    frame: &'a CommittedFrame,
+    pub(crate) frame: &'a CommittedFrame,
 }
 
 impl Found<'_> {
@@ -75,6 +76,24 @@ impl Found<'_> {
     /// The MQTT topic, which is empty for a record without one.
     pub fn mqtt_topic(&self) -> &[u8] {
         self.view.topic().unwrap_or_default()
+    }
+
+    /// Whether `topic` and `position` are those of the message, and not of a copy or of nothing.
+    pub fn is_original(&self) -> bool {
+        !self.topic.is_internal() && !self.topic.name.is_empty()
+    }
+
+    /// Whether it is an empty retained message.
+    pub(crate) fn clears(&self) -> bool {
+        self.payload().is_empty() && self.view.is_retained()
+    }
+
+    /// Whether its expiry interval has passed.
+    pub(crate) fn has_expired(&self, site: &Site) -> bool {
+        self.view.expiry_s().is_some_and(|expiry_s| {
+            let dates = site.dates(self.position.partition);
+            dates.age_ms(self.position, self.view.record.timestamp_ms) >= i64::from(expiry_s) * 1000
+        })
     }
 
     /// Whether the message has waited for its frame, or comes from a join or an import.
@@ -178,9 +197,9 @@ impl Snapshot {
         self.records(|topic| !topic.is_internal()).for_subscribers()
     }
 
-    /// Selects the records that can be last values: messages, and the copies of retained ones.
-    pub(crate) fn messages_and_retained(&self) -> Selection {
-        self.records(|topic| !topic.is_internal() || &*topic.name == RETAINED)
+    /// Selects the records that can be last values: messages, and their retained and kept copies.
+    pub(crate) fn messages_and_copies(&self) -> Selection {
+        self.records(|topic| !topic.is_internal() || [RETAINED, KEPT].contains(&&*topic.name))
     }
 }
 
@@ -336,7 +355,7 @@ impl Selection {
     }
 
     fn wants(&self, topic: &Topic, view: &View<'_>) -> bool {
-        // The tombstone of a retained message has only a key.
+        // The tombstone of a copy has only a key.
         if self.is_for_subscribers && topic.is_internal() && view.record.value.is_none() {
             let topic = view.record.key.unwrap_or_default();
             return self.filter.as_ref().is_none_or(|it| it.matches(topic));

@@ -19,6 +19,8 @@ impl std::fmt::Display for Stopping {
     }
 }
 
+impl std::error::Error for Stopping {}
+
 /// The moment as of which a reader sees the log.
 #[derive(Clone)]
 pub struct Snapshot {

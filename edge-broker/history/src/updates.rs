@@ -10,11 +10,12 @@ use std::sync::Arc;
 
 use base::{background, lock};
 use bytes::Bytes;
-use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, Site};
+use edge_site::{CommittedFrame, FrameReadError, FrameReader, Header, LogPosition, Site};
 
 pub(crate) use self::followers::Followers;
 use self::followers::Search;
-use crate::index::{Candidate, outdates, replaces};
+use crate::index::{Candidate, Role, outdates, replaces};
+use crate::kept_copy::{Origin, headers_of};
 use crate::selection::{Tally, batch_bytes, everywhere};
 use crate::{Direction, Filter, Found, History, Selection, Snapshot, go_on_if};
 
@@ -34,10 +35,15 @@ pub struct Update {
     pub payload: Bytes,
     /// When it arrived.
     pub arrival_ms: i64,
+    /// Its expiry interval, which counts from then.
+    pub expiry_s: Option<u32>,
     /// Its place in the log.
     pub position: LogPosition,
     /// Whether it is the copy of a retained message, which outlasts the message itself.
     pub is_retained_copy: bool,
+    pub(crate) is_retained: bool,
+    /// What a kept copy takes from it besides the payload.
+    pub(crate) headers: Box<[Header]>,
     candidate: Candidate,
 }
 
@@ -49,23 +55,43 @@ impl Update {
             topic: Bytes::copy_from_slice(topic),
             payload: Bytes::copy_from_slice(found.payload()),
             arrival_ms: found.arrival_ms,
+            expiry_s: found.view.expiry_s(),
             position: found.position,
-            is_retained_copy: found.topic.is_internal(),
+            is_retained_copy: candidate.role == Role::Retained,
+            is_retained: candidate.role == Role::Retained || found.view.is_retained(),
+            headers: headers_of(found.view),
             candidate,
         })
     }
 
     /// Whether it becomes the last value whatever its topic has had before.
     pub fn replaces_any(&self) -> bool {
-        !self.is_retained_copy && !self.candidate.recency.is_late
+        self.candidate.role == Role::Message && !self.candidate.recency.is_late
+    }
+
+    /// The size of its contents.
+    pub fn bytes(&self) -> usize {
+        let header =
+            |it: &Header| size_of_val(it) + it.key.len() + it.value.as_ref().map_or(0, Bytes::len);
+        self.topic.len() + self.payload.len() + self.headers.iter().map(header).sum::<usize>()
+    }
+
+    fn is_kept(&self) -> bool {
+        matches!(self.candidate.role, Role::Kept(_))
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        let Candidate { frame, recency, .. } = self.candidate.as_message();
+        Origin { frame, recency }
     }
 
     /// Whether it takes the place of an earlier update of its topic.
     pub fn replaces(&self, present: &Update) -> bool {
-        let rank = |it: &Update| it.candidate.rank(it.position.partition);
+        let rank = |it: &Update| it.candidate.as_message().rank(it.position.partition);
+        let (new, old) = (self.candidate.as_message(), present.candidate.as_message());
         match (self.is_retained_copy, present.is_retained_copy) {
-            (true, false) => outdates(&self.candidate, &present.candidate),
-            (false, true) => !outdates(&present.candidate, &self.candidate),
+            (true, false) => outdates(&new, &old),
+            (false, true) => !outdates(&old, &new),
             _ => replaces(rank(self), rank(present)),
         }
     }
@@ -172,7 +198,9 @@ impl Drop for Updates {
 fn updates_in(frame: &CommittedFrame, selection: &Selection) -> Vec<Update> {
     let mut updates = Vec::new();
     let mut take = |found: &Found<'_>| {
-        updates.extend(Update::of(found, selection.snapshot.site()));
+        // A reader has had the message of a kept copy already.
+        let update = Update::of(found, selection.snapshot.site());
+        updates.extend(update.filter(|it| !it.is_kept()));
         ControlFlow::Continue(())
     };
     let how = (&everywhere(), Direction::Forwards);
@@ -182,7 +210,7 @@ fn updates_in(frame: &CommittedFrame, selection: &Selection) -> Vec<Update> {
 
 impl Snapshot {
     fn updates_of(&self, filter: Filter) -> Selection {
-        let all = self.messages_and_retained().for_subscribers();
+        let all = self.messages_and_copies().for_subscribers();
         all.matching(Some(filter))
     }
 
@@ -192,9 +220,15 @@ impl Snapshot {
         let filter = Filter::new(move |other| other == topic);
         let mut reader = (self.updates_of(filter)).read(Direction::Backwards, Some(position));
         let (mut newest, mut is_final) = (None::<Update>, false);
+        let mut has_met_kept = false;
         while !is_final && !reader.is_done() {
             reader.step(&mut |found| {
-                if let Some(earlier) = Update::of(found, self.site()) {
+                // Only the newest kept copy counts, and not if it is a tombstone.
+                let mut is_void = |it: &Update| {
+                    it.is_kept()
+                        && (std::mem::replace(&mut has_met_kept, true) || it.candidate.clears)
+                };
+                if let Some(earlier) = Update::of(found, self.site()).filter(|it| !is_void(it)) {
                     is_final = earlier.replaces_any();
                     newest.take_if(|later| !later.replaces(&earlier));
                     newest.get_or_insert(earlier);
@@ -203,5 +237,32 @@ impl Snapshot {
             });
         }
         newest
+    }
+}
+
+#[cfg(test)]
+impl Update {
+    /// An unretained message without properties.
+    pub(crate) fn of_message(topic: Bytes, payload: Bytes) -> Update {
+        let candidate = Candidate {
+            frame: 0,
+            offset: 0,
+            recency: edge_site::Recency::default(),
+            payload_bytes: payload.len() as u32,
+            clears: false,
+            was_live: false,
+            role: Role::Message,
+        };
+        Update {
+            topic,
+            payload,
+            arrival_ms: 0,
+            expiry_s: None,
+            position: LogPosition::start_of(0),
+            is_retained_copy: false,
+            is_retained: false,
+            headers: Box::default(),
+            candidate,
+        }
     }
 }

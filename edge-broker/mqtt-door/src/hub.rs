@@ -37,6 +37,7 @@ use crate::message::expiry::Expiry;
 use crate::metrics::{BrokerStats, Monitor};
 use crate::presence::{Policy, Presence};
 use crate::qos0::Sequencer;
+use crate::qos0::early::EarlyValues;
 use crate::qos0::relay::Relay;
 use crate::read_ahead::ReadRequests;
 use crate::repeats::SearchRequests;
@@ -122,11 +123,15 @@ impl Hub {
             sessions.claims.clone(),
             retained.clone(),
         );
+        let current = router.clone();
+        let history = History::new(site.clone(), Arc::new(move || current.routes()));
+        let early = EarlyValues::new(&history, &spool);
         let relay = Relay::new(
             site.clone(),
             monitor.clone(),
             router.clone(),
             subscriptions.clone(),
+            early.clone(),
         );
         let relay = Arc::new(relay);
         let sequencer = Sequencer::new(
@@ -135,14 +140,13 @@ impl Hub {
             subscriptions.clone(),
             retained.clone(),
             relay.clone(),
+            early,
         );
-        let current = router.clone();
-        let routes_now = Arc::new(move || current.routes());
         let hub = Hub {
             presence: Arc::new(Presence::new(monitor.clone())),
             submit: Arc::new(Submit(site.clone())).into(),
             disk: DiskState::new(site.clone(), &config.mqtt),
-            history: History::new(site.clone(), routes_now),
+            history,
             replays: Arc::new(Gauge::new(REPLAYS_MAX)),
             answers: Semaphore::new(ANSWERS_MAX),
             stall_hold: door::stall::Hold::default(),

@@ -309,6 +309,10 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         hub.router.report_shed().await;
         hub.expiry.watch(&hub.monitor);
         hub.relay.release();
+        let site_ahead_ms =
+            (hub.site.has_peers()).then(|| hub.retained.site_ms() - base::wall_ms());
+        let is_disk_failing = hub.disk.is_failing() || !hub.site.has_space();
+        (hub.history.early()).tick(is_disk_failing, site_ahead_ms.unwrap_or(0));
         hub.subscriptions.forget_settled();
         hub.sessions.follow_early_deliveries().await;
         hub.sessions.note_receipts(&hub.spool).await;

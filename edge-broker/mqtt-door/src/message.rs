@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::{Bytes, BytesMut};
 pub(crate) use edge_site::headers::SITE_TIME as STAMP;
 use edge_site::headers::{
-    CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, ESCAPE, EXPIRY_S, INPUT_TOPIC, ONLY_FOR,
+    CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, ESCAPE, EXPIRY_S, INPUT_TOPIC, KEPT, ONLY_FOR,
     PAYLOAD_FORMAT, PRESENCE, QOS, RESPONSE_TOPIC, RETAIN, TOPIC, is_reserved, unescaped,
 };
 use edge_site::{
@@ -486,11 +486,7 @@ impl<'r> MqttRecord<'r> {
 
     /// The expiry interval of a message that came by MQTT, if it has one.
     pub(crate) fn expiry_s(&self) -> Option<u32> {
-        let mut broker_headers = self
-            .record
-            .headers()
-            .take_while(|(name, _)| *name != CLIENT_ID);
-        number(broker_headers.find(|(name, _)| *name == EXPIRY_S)?.1?)
+        View::of_own(self.record).expiry_s()
     }
 
     pub(crate) fn has_large_payload(&self) -> bool {
@@ -645,7 +641,7 @@ fn copied(record: &RecordView, proposal: u64, arena: &mut Arena) -> Option<Messa
             PAYLOAD_FORMAT => properties.payload_format = number(value),
             EXPIRY_S => properties.expiry_s = number(value),
             RETAIN => message.publish.retain = true,
-            ONLY_FOR => {}
+            ONLY_FOR | KEPT => {}
             CLIENT_ID => {
                 message.client_id = arena.copy(value);
                 break;

@@ -3,6 +3,7 @@
 //! Lock order: the queue of messages that wait, the subscriptions, the index of retained messages.
 
 mod copying;
+pub(crate) mod early;
 pub(crate) mod relay;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -20,6 +21,7 @@ use crate::metrics::Monitor;
 use crate::order::{
     AppendNumber, Held, Next, ORDER_TIMEOUT_MS, OrderGuard, Storage, TopicOrder, TopicSlot, Waiting,
 };
+use crate::qos0::early::EarlyValues;
 use crate::qos0::relay::Relay;
 use crate::retained::{Moment, Retained};
 use crate::subscription::Subscriptions;
@@ -35,6 +37,7 @@ pub(crate) struct Sequencer {
     subscriptions: Arc<Subscriptions>,
     retained: Arc<Retained>,
     relay: Arc<Relay>,
+    early: EarlyValues,
     pub(crate) order: Arc<TopicOrder>,
     held: Mutex<Held<Sender<OrderGuard>>>,
     /// The size of `held`, so that nobody takes its lock while it is empty.
@@ -52,6 +55,7 @@ impl Sequencer {
         subscriptions: Arc<Subscriptions>,
         retained: Arc<Retained>,
         relay: Arc<Relay>,
+        early: EarlyValues,
     ) -> Sequencer {
         Sequencer {
             site,
@@ -59,6 +63,7 @@ impl Sequencer {
             subscriptions,
             retained,
             relay,
+            early,
             order: Arc::default(),
             held: Mutex::default(),
             count: AtomicUsize::new(0),
@@ -72,10 +77,12 @@ impl Sequencer {
     pub(crate) fn deliver(&self, publish: &Publish, client_id: &Bytes) -> Option<PauseEnd> {
         let topic = &publish.topic;
         let slot = self.order.slot(topic);
-        let make = || Arc::new(unpinned(publish, client_id, wall_ms()));
+        let now_ms = wall_ms();
+        let make = || Arc::new(unpinned(publish, client_id, now_ms));
         if self.is_free(slot) && !self.holds(topic) {
             let last = self.order.last_append(slot);
             self.relay.forward(publish, client_id, last);
+            self.early.note(publish, client_id, now_ms);
             let all = Moment::MAX;
             return self.subscriptions.deliver_live(topic, client_id, all, make);
         }
@@ -234,6 +241,7 @@ impl Sequencer {
                 let make_visible = |append| self.retained.make_visible(&message, append);
                 let since = retained.map_or(Moment::MAX, make_visible);
                 let client_id = message.client_id.clone();
+                (self.early).note(&message.publish, &client_id, message.stored_ms);
                 self.subscriptions
                     .deliver_live(&waiting.topic, &client_id, since, || at_qos_0(message))
             }

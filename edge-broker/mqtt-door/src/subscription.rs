@@ -88,6 +88,7 @@ struct Subscriber {
     qos: QoS,
     no_local: bool,
     retain_as_published: bool,
+    is_live_replay: bool,
     subscription_id: Option<u32>,
     /// When the subscription was made. Older messages must not be delivered to it, although the
     /// dispatcher, or a session that is catching up, may still be reading them.
@@ -107,6 +108,7 @@ impl Subscriber {
             qos: filter.qos,
             no_local: filter.no_local,
             retain_as_published: filter.retain_as_published,
+            is_live_replay: filter.is_live_replay(),
             subscription_id: subscription.subscription_id,
             since: start.0,
             since_proposal: start.1,
@@ -282,6 +284,7 @@ impl Subscriptions {
         };
         let is_same = (old.qos, old.no_local) == (filter.qos, filter.no_local)
             && old.retain_as_published == filter.retain_as_published
+            && old.is_live_replay == filter.is_live_replay()
             && old.subscription_id == subscription.subscription_id;
         tree.subscribers.insert(&filter.filter, session, old);
         is_same

@@ -47,7 +47,7 @@ use template::{Template, Values, capture};
 pub use topic_settings::RouteSetting;
 use topic_settings::TopicSettings;
 pub use topic_template::TopicTemplate;
-pub use view::{Kind, Origin, UPLINK_SENDER_PREFIX, View, Viewer};
+pub use view::{KAFKA_SENDER, Kind, Origin, UPLINK_SENDER_PREFIX, View, Viewer};
 
 /// Up to this many routes, a linear search is faster than a lookup in the trie.
 const LINEAR_SEARCH_MAX: usize = 8;

@@ -26,7 +26,8 @@ use std::borrow::Cow;
 
 use door::rights::{Resource, is_history_name};
 use edge_site::headers::{
-    CLIENT_ID, CopyVerdict, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC,
+    CLIENT_ID, CopyVerdict, EXPIRY_S, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, QOS, READ_BY,
+    RETAIN, RULE, TOPIC,
 };
 use edge_site::{COMMANDS_SENDER, RecordBatch, RecordView};
 
@@ -37,6 +38,9 @@ use crate::{MqttTopics, RULE_SENDER_PREFIX, Routes};
 /// The client id of a message that came in through an uplink is this prefix followed by the
 /// uplink's name. No real client can have such an id.
 pub const UPLINK_SENDER_PREFIX: &str = "\0uplink/";
+
+/// The sender id for messages from Kafka clients. No MQTT client has it, so No Local never applies.
+pub const KAFKA_SENDER: &[u8] = b"\0kafka";
 
 /// How a message entered the site. The output of a rule inherits the origin of its input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,6 +248,25 @@ impl<'r> View<'r> {
         self.trusted_header(ONLY_FOR)
     }
 
+    /// The QoS at which a client of this site has published the message. It is 1 for all others.
+    pub fn qos(&self) -> u8 {
+        let mut after_sender = self.record.headers().skip_while(|it| it.0 != CLIENT_ID);
+        match after_sender.nth(1).filter(|_| self.kind == Kind::Published) {
+            Some((QOS, Some(b"0"))) => 0,
+            Some((QOS, Some(b"2"))) => 2,
+            _ => 1,
+        }
+    }
+
+    /// The message's expiry interval. It only restricts, so it counts in a Kafka client's record.
+    pub fn expiry_s(&self) -> Option<u32> {
+        let text = match self.kind {
+            Kind::Published => self.trusted_header(EXPIRY_S),
+            _ => self.record.header(EXPIRY_S),
+        };
+        str::from_utf8(text?).ok()?.parse().ok()
+    }
+
     /// Returns a header that the gateway itself has set. Those precede the client id header.
     fn trusted_header(&self, wanted: &[u8]) -> Option<&'r [u8]> {
         let mut ours = self.record.headers().take_while(|it| it.0 != CLIENT_ID);
@@ -299,6 +322,11 @@ impl<'r> View<'r> {
             }
             Kind::Output | Kind::Other => false,
         }
+    }
+
+    /// Whether the record can be the last value of its MQTT topic.
+    pub fn can_be_last_value(&self) -> bool {
+        self.is_remembered()
     }
 
     /// Whether the message was imported, or copied at a join, and so is older than its frame.

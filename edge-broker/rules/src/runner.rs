@@ -6,6 +6,7 @@
 
 mod age;
 mod dates;
+mod keeper;
 mod retained;
 mod run;
 mod stored;
@@ -28,6 +29,7 @@ use uplink::{Guard, Label, leadership};
 use self::age::Start;
 use self::retained::Copies;
 use self::run::Run;
+use crate::expr::Affixes;
 use crate::input::Pieces;
 use crate::trial::Context;
 use crate::{Counts, Problem, RuleConfig, Trial, TrialScope, Zone, with_inherited_times};
@@ -51,6 +53,8 @@ pub struct Rules {
     publisher: Arc<dyn Publisher>,
     start: Arc<Start>,
     awaiting: Mutex<Option<Awaiting>>,
+    /// The task that keeps the values of `latest`, with the topics that it was given.
+    keeper: Mutex<Option<(Vec<Affixes>, Task<()>)>>,
     all: Mutex<Vec<(Arc<Shared>, Task<()>)>>,
 }
 
@@ -111,6 +115,7 @@ impl Rules {
     ) -> Rules {
         let rules = Rules {
             awaiting: Mutex::default(),
+            keeper: Mutex::default(),
             history: history.clone(),
             time_zone: Mutex::default(),
             pieces: Arc::default(),
@@ -147,6 +152,7 @@ impl Rules {
         let routes = (self.routes)();
         let place = (routes.site_name(), &zone);
         *lock(&self.awaiting) = triggers::await_input(self.history.site(), configs, place);
+        self.keep_values_of(keeper::topics_of(configs, place));
         let read_interval = READ_INTERVAL_MIN + Duration::from_millis(configs.len() as u64);
         for (shared, _) in all.iter() {
             *lock(&shared.warnings) = shared.config.warnings(&routes);
@@ -155,6 +161,14 @@ impl Rules {
                 .iter()
                 .filter(|(it, _)| it.config.to == shared.config.from);
             *lock(&shared.feeders) = feeders.map(|(it, _)| it.clone()).collect();
+        }
+    }
+
+    fn keep_values_of(&self, topics: Vec<Affixes>) {
+        let mut keeper = lock(&self.keeper);
+        if keeper.as_ref().is_none_or(|(known, _)| *known != topics) {
+            let task = background::spawn(keeper::keep(self.history.clone(), topics.clone()));
+            *keeper = Some((topics, task));
         }
     }
 

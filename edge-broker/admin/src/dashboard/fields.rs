@@ -3,7 +3,7 @@
 //! No index has the names of fields, so the last values are read, within a budget.
 
 use bytes::Bytes;
-use history::{Filter, Found, LastValue, Snapshot};
+use history::{Filter, Found, History, LastValue};
 
 use super::visitor::Visitor;
 use super::words::Words;
@@ -23,7 +23,7 @@ pub struct FieldMatches {
 
 /// Searches the topics of `among` that do not have the words in their names.
 pub async fn find(
-    snapshot: &Snapshot,
+    history: &History,
     words: &Words,
     visitor: &Visitor,
     among: Filter,
@@ -34,7 +34,8 @@ pub async fn find(
     }
     let lacking = words.clone();
     let filter = Filter::new(move |topic| !lacking.are_in(topic) && among.matches(topic));
-    let mut values = snapshot.last_values(filter, Bytes::new());
+    let values = history.last_values(filter, Bytes::new()).await;
+    let mut values = values.map_err(Refused::unavailable)?;
     let (mut count, mut bytes) = (0, 0);
     while !values.is_done() && count < TOPICS_MAX && bytes < BYTES_MAX {
         let mut places = values.next_places().await.map_err(Refused::unavailable)?;
@@ -48,7 +49,9 @@ pub async fn find(
                 visitor.may_get(found.view) && words.find_field(topic, payload).is_some();
             Some((is_match, payload.len()))
         };
-        let read = values.read(names.map(|it| it.1).collect(), examine).await;
+        let read = values
+            .read(names.map(|it| it.1.clone()).collect(), examine)
+            .await;
         for (place, read) in places.into_iter().zip(read.map_err(Refused::unavailable)?) {
             let (is_match, length) = read.unwrap_or_default();
             matches.topics.extend(is_match.then_some(place));

@@ -23,7 +23,6 @@ pub async fn answer(app: &App, visitor: &Visitor, query: LastRequest) -> Result<
     if !visitor.topics().matches(&topic) {
         return Ok(json!({ "last": null, "unstored": false }));
     }
-    let retained = json!({ "retained": query.mqtt });
     let mut in_memory = app.broker.retained_in_memory();
     in_memory.retain(|message| message.publish.topic == topic);
     let last = match in_memory.first() {
@@ -31,33 +30,27 @@ pub async fn answer(app: &App, visitor: &Visitor, query: LastRequest) -> Result<
         Some(message) => Some(describe(
             (&topic, &message.publish.payload),
             message.stored_ms,
-            retained,
+            json!({ "retained": query.mqtt }),
         )),
-        None => logged(app, visitor.clone(), topic.clone(), retained).await?,
+        None => read(app, visitor, &topic, describe_found).await?,
     };
     let unstored = in_memory.is_empty() && app.broker.routes_now()().is_unstored(&topic);
     Ok(json!({ "last": last, "unstored": unstored }))
 }
 
-async fn logged(
+/// Converts the last value of a topic, if the visitor may read it.
+pub async fn read<T: Send + 'static>(
     app: &App,
-    visitor: Visitor,
-    topic: Bytes,
-    retained: Value,
-) -> Result<Option<Value>, Refused> {
-    let snapshot = app.broker.history().snapshot().await;
-    let filter = Filter::new(move |name| name == topic);
-    let mut values = (snapshot.map_err(Refused::unavailable)?).last_values(filter, Bytes::new());
-    let convert = move |found: &Found<'_>| {
-        let place = if found.topic.is_internal() {
-            retained.clone()
-        } else {
-            let (at, topic) = (found.position, &*found.topic.name);
-            json!({ "topic": topic, "partition": at.partition.partition, "offset": at.offset })
-        };
-        let may_get = visitor.may_get(found.view);
-        may_get.then(|| describe((found.mqtt_topic(), found.payload()), found.time_ms, place))
-    };
+    visitor: &Visitor,
+    topic: &Bytes,
+    convert: fn(&Found<'_>) -> T,
+) -> Result<Option<T>, Refused> {
+    let (visitor, topic) = (visitor.clone(), topic.clone());
+    let readable = visitor.topics();
+    let filter = Filter::new(move |name| name == topic && readable.matches(name));
+    let values = app.broker.history().last_values(filter, Bytes::new()).await;
+    let mut values = values.map_err(Refused::unavailable)?;
+    let convert = move |found: &Found<'_>| visitor.may_get(found.view).then(|| convert(found));
     while !values.is_done() {
         let read = values.next(convert.clone()).await;
         if let Some(last) = read.map_err(Refused::unavailable)?.pop() {
@@ -65,6 +58,16 @@ async fn logged(
         }
     }
     Ok(None)
+}
+
+fn describe_found(found: &Found<'_>) -> Value {
+    let place = if found.is_original() {
+        let (at, topic) = (found.position, &*found.topic.name);
+        json!({ "topic": topic, "partition": at.partition.partition, "offset": at.offset })
+    } else {
+        json!({ "last": String::from_utf8_lossy(found.mqtt_topic()) })
+    };
+    describe((found.mqtt_topic(), found.payload()), found.time_ms, place)
 }
 
 fn describe((topic, payload): (&[u8], &[u8]), timestamp_ms: i64, place: Value) -> Value {

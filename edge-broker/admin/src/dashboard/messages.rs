@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use door::rights::{Action, Resource};
 use edge_site::{LETTERS, LogPosition, OnDamage, Topic, TopicId, TopicPartition, Unpacked};
-use history::{Direction, Filter, Found, Pointer, Reader, Snapshot, go_on_if};
+use history::{Direction, Filter, Found, History, Pointer, Reader, go_on_if};
 use hyper::StatusCode;
 use routes::View;
 use serde::Deserialize;
@@ -87,6 +87,7 @@ pub struct PayloadRequest {
 enum Place {
     Logged(Position),
     Retained { retained: String },
+    Last { last: String },
 }
 
 /// The place of a record in the log.
@@ -178,7 +179,7 @@ impl SearchRequest {
     /// fields are searched only on the topics whose last value has them.
     async fn filter(
         &self,
-        snapshot: &Snapshot,
+        history: &History,
         words: &Words,
         visitor: &Visitor,
     ) -> Result<Option<Filter>, Refused> {
@@ -188,7 +189,7 @@ impl SearchRequest {
         if words.is_empty() || self.after.is_some() {
             return Ok(None);
         }
-        let by_field = fields::find(snapshot, words, visitor, visitor.topics()).await?;
+        let by_field = fields::find(history, words, visitor, visitor.topics()).await?;
         let by_field: HashSet<Bytes> = by_field.topics.into_iter().map(|it| it.0).collect();
         let words = words.clone();
         let is_wanted = move |topic: &[u8]| words.are_in(topic) || by_field.contains(topic);
@@ -300,7 +301,7 @@ async fn find<M: Matches>(
     let topics = topics(app, &query.topic)?;
     let (history, ends) = (app.broker.history(), ends(app, &topics));
     let snapshot = history.snapshot().await.map_err(Refused::unavailable)?;
-    let filter = query.filter(&snapshot, &words, visitor).await?;
+    let filter = query.filter(history, &words, visitor).await?;
     let offsets = |topic: &Topic, tp| -> Range<i64> {
         let start = query.after.as_ref().map(|it| offset_in(it, topic, tp));
         start.unwrap_or(0)..offset_in(&ends, topic, tp)
@@ -375,6 +376,10 @@ pub async fn payload(
         Place::Retained { retained } => {
             let payload = retained_payload(app, visitor, retained).await;
             payload.map(|payload| (retained.as_bytes().to_vec(), payload))
+        }
+        Place::Last { last } => {
+            let copy = |it: &Found<'_>| (it.mqtt_topic().to_vec(), it.payload().to_vec());
+            super::last::read(app, visitor, &last.clone().into(), copy).await?
         }
     };
     match found {

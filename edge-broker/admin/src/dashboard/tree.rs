@@ -95,9 +95,9 @@ pub async fn answer(app: &App, visitor: &Visitor, query: TreeRequest) -> Result<
     });
     let (typed, named) = (words.clone(), among.clone());
     let by_name = Filter::new(move |name| typed.are_in(name) && named.matches(name));
-    let snapshot = app.broker.history().snapshot().await;
-    let snapshot = snapshot.map_err(Refused::unavailable)?;
-    let mut values = snapshot.last_values(by_name, Bytes::new());
+    let history = app.broker.history();
+    let values = history.last_values(by_name, Bytes::new()).await;
+    let mut values = values.map_err(Refused::unavailable)?;
     let mut tree = Tree::default();
     while !values.is_done() && tree.topics.len() < TOPICS_MAX {
         for (topic, place) in values.next_places().await.map_err(Refused::unavailable)? {
@@ -105,7 +105,7 @@ pub async fn answer(app: &App, visitor: &Visitor, query: TreeRequest) -> Result<
         }
     }
     tree.is_truncated |= !values.is_done();
-    let by_field = fields::find(&snapshot, &words, visitor, among.clone()).await?;
+    let by_field = fields::find(history, &words, visitor, among.clone()).await?;
     for (topic, place) in by_field.topics {
         tree.set(&topic, Some(Place::Logged(place)));
     }
@@ -154,7 +154,7 @@ async fn with_values(
     routes: &Routes,
 ) -> Result<Vec<Value>, Refused> {
     let logged = rows.iter().filter_map(|row| match row.last? {
-        Place::Logged(place) => Some(*place),
+        Place::Logged(place) => Some(place.clone()),
         Place::Memory(_) => None,
     });
     let (visitor, typed) = (visitor.clone(), words.clone());

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Index;
 
-const MAGIC: [u8; 8] = *b"edgehis3";
+const MAGIC: [u8; 8] = *b"edgehis4";
 const ZSTD_LEVEL: i32 = 3;
 
 /// The head ends within so many bytes.

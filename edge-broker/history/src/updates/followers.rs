@@ -103,6 +103,6 @@ impl Recent {
 }
 
 fn bytes_of(updates: &[Update]) -> usize {
-    let contents = updates.iter().map(|it| it.topic.len() + it.payload.len());
+    let contents = updates.iter().map(Update::bytes);
     FRAME_BYTES + size_of_val(updates) + contents.sum::<usize>()
 }

@@ -405,6 +405,23 @@ pub struct SubscribeFilter {
     pub retain_handling: RetainHandling,
 }
 
+impl SubscribeFilter {
+    /// Whether it is under `$history` or `$last`, and wants only new messages. A session remembers
+    /// that, because each of its connections begins these anew.
+    pub(crate) fn is_live_replay(&self) -> bool {
+        self.retain_handling == RetainHandling::Never && door::rights::is_history_name(&self.filter)
+    }
+}
+
+impl RetainHandling {
+    pub(crate) fn never_if(is_never: bool) -> RetainHandling {
+        match is_never {
+            true => RetainHandling::Never,
+            false => RetainHandling::Always,
+        }
+    }
+}
+
 /// When retained messages are sent in response to a SUBSCRIBE.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RetainHandling {

@@ -41,7 +41,7 @@ impl<S: Transport> Connection<S> {
                 hub.sys.greet(&self.mailbox, subscription);
             }
             if subscription.is_replay() {
-                self.begin_replay(&subscription.filter.filter, subscription.subscription_id);
+                self.subscribe_to_replay(subscription);
             }
             if subscription.wants_retained() {
                 self.send_retained(subscription, moment);

@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 use base::background;
 use bytes::Bytes;
 use door::rights::is_history_name;
-use edge_site::Held;
+use edge_site::{Held, LogPosition};
 use history::{Chunk, Feed, Found, Replay, Stopping};
 use smol::Task;
 
@@ -22,6 +22,7 @@ use super::{Connection, Transport};
 use crate::codec::packet::{QoS, Version};
 use crate::hub::{Hub, REPLAYS_MAX};
 use crate::message::{Delivery, ENTRY_BYTES, Message, MqttRecord};
+use crate::protocol::Subscription;
 
 /// The user property with a message's time, in milliseconds since 1970.
 const TIME: Bytes = Bytes::from_static(b"edge-time-ms");
@@ -31,26 +32,34 @@ const SOURCE: Bytes = Bytes::from_static(b"edge-source");
 /// The memory of a feed besides its frames.
 const FEED_BYTES: usize = 32 << 10;
 
-type Read = Result<(Box<Feed>, Chunk<Message>), Stopping>;
+type Read = Result<(Box<Feed>, Chunk<Replayed>), Stopping>;
 
 /// The readers of one connection, in the order of their next turns.
 #[derive(Default)]
 pub(super) struct Replays(VecDeque<Reader>);
 
 struct Reader {
-    filter: Bytes,
+    subscription: Subscription,
     prefix: Bytes,
-    subscription_id: Option<u32>,
+    /// Whether it has begun with the connection, and the client has not subscribed again since.
+    is_resumed: bool,
     state: State,
     /// Its place among the gateway's readers.
     _place: Held,
+}
+
+struct Replayed {
+    message: Message,
+    /// The time of its reading, which is otherwise that of its arrival.
+    time_ms: i64,
+    position: LogPosition,
 }
 
 enum State {
     Reading(Task<Read>),
     Sending {
         feed: Box<Feed>,
-        messages: VecDeque<Message>,
+        messages: VecDeque<Replayed>,
         is_live: bool,
         bytes: usize,
     },
@@ -67,10 +76,12 @@ impl Replays {
     }
 }
 
-fn message_of(found: &Found<'_>) -> Option<Message> {
-    let mut message = MqttRecord::of(found.view.clone())?.message()?;
-    message.stored_ms = found.time_ms;
-    Some(message)
+fn message_of(found: &Found<'_>) -> Option<Replayed> {
+    Some(Replayed {
+        message: MqttRecord::of(found.view.clone())?.message()?,
+        time_ms: found.time_ms,
+        position: found.position,
+    })
 }
 
 async fn read(mut feed: Box<Feed>) -> Read {
@@ -83,23 +94,25 @@ async fn read(mut feed: Box<Feed>) -> Read {
 }
 
 impl Reader {
-    fn open(hub: &Hub, filter: &Bytes, subscription_id: Option<u32>) -> Option<Reader> {
-        let replay = Replay::parse(filter, base::wall_ms()).ok()?;
+    fn open(hub: &Hub, subscription: &Subscription, is_resumed: bool) -> Option<Reader> {
+        let replay = Replay::parse(&subscription.filter.filter, base::wall_ms()).ok()?;
         let (history, prefix) = (hub.history.clone(), replay.prefix.clone());
-        let first = async move { read(Box::new(Feed::open(&history, &replay).await?)).await };
+        let wants_stored = subscription.wants_earlier();
+        let first =
+            async move { read(Box::new(Feed::open(&history, &replay, wants_stored).await?)).await };
         let mut place = Held::of(&hub.replays);
         place.set(1);
         Some(Reader {
-            filter: filter.clone(),
+            subscription: subscription.clone(),
             prefix,
-            subscription_id,
+            is_resumed,
             state: State::Reading(background::spawn(first)),
             _place: place,
         })
     }
 
     /// Returns the next message, and whether it is a live one.
-    fn poll_next(&mut self, cx: &mut Context) -> Option<(Message, bool)> {
+    fn poll_next(&mut self, cx: &mut Context) -> Option<(Replayed, bool)> {
         loop {
             match &mut self.state {
                 State::Reading(task) => {
@@ -125,8 +138,11 @@ impl Reader {
 }
 
 impl State {
-    fn sending((feed, chunk): (Box<Feed>, Chunk<Message>)) -> State {
-        let sizes = chunk.messages.iter().map(|it| ENTRY_BYTES + it.bytes());
+    fn sending((feed, chunk): (Box<Feed>, Chunk<Replayed>)) -> State {
+        let sizes = chunk
+            .messages
+            .iter()
+            .map(|it| ENTRY_BYTES + it.message.bytes());
         State::Sending {
             bytes: feed.held_bytes() + sizes.sum::<usize>(),
             feed,
@@ -144,8 +160,9 @@ impl<S: Transport> Connection<S> {
         let session = self.protocol.session();
         let filters = session.filters().filter(|it| is_history_name(it));
         for filter in Vec::from_iter(filters.cloned()) {
-            let identifier = (self.hub.subscriptions).identifier_of(self.mailbox.id, &filter);
-            self.begin_replay(&filter, identifier);
+            if let Some(subscription) = self.hub.subscriptions.get(self.mailbox.id, &filter) {
+                self.begin_replay(&subscription, true);
+            }
         }
     }
 
@@ -154,9 +171,24 @@ impl<S: Transport> Connection<S> {
         self.protocol.set_free_replays(free);
     }
 
-    /// Starts the reader of a subscription. One that the client repeats begins again.
-    pub(super) fn begin_replay(&mut self, filter: &Bytes, subscription_id: Option<u32>) {
-        self.end_replays(std::slice::from_ref(filter));
+    /// Handles a SUBSCRIBE. One that the client repeats begins again, unless Retain Handling says
+    /// otherwise. Most clients subscribe after each connect, so that one only confirms the replay.
+    pub(super) fn subscribe_to_replay(&mut self, subscription: &Subscription) {
+        let mut readers = self.replays.iter_mut().flat_map(|it| &mut it.0);
+        match readers.find(|it| it.subscription.filter.filter == subscription.filter.filter) {
+            Some(reader) if reader.is_resumed || !subscription.wants_earlier() => {
+                let had_stored = !reader.subscription.filter.is_live_replay();
+                (reader.subscription, reader.is_resumed) = (subscription.clone(), false);
+                if !had_stored && subscription.wants_earlier() {
+                    self.begin_replay(subscription, false);
+                }
+            }
+            _ => self.begin_replay(subscription, false),
+        }
+    }
+
+    fn begin_replay(&mut self, subscription: &Subscription, is_resumed: bool) {
+        self.end_replays(std::slice::from_ref(&subscription.filter.filter));
         // Sessions that return were granted their filters before, so they get some more places.
         if self.hub.replays.bytes() >= 2 * REPLAYS_MAX {
             if self.should_log("replays") {
@@ -167,14 +199,16 @@ impl<S: Transport> Connection<S> {
                     2 * REPLAYS_MAX
                 );
             }
-        } else if let Some(reader) = Reader::open(&self.hub, filter, subscription_id) {
+        } else if let Some(reader) = Reader::open(&self.hub, subscription, is_resumed) {
             self.replays.get_or_insert_default().0.push_back(reader);
         }
     }
 
     pub(super) fn end_replays(&mut self, filters: &[Bytes]) {
         if let Some(replays) = &mut self.replays {
-            replays.0.retain(|reader| !filters.contains(&reader.filter));
+            replays
+                .0
+                .retain(|reader| !filters.contains(&reader.subscription.filter.filter));
         }
         self.replays.take_if(|replays| replays.0.is_empty());
     }
@@ -202,9 +236,12 @@ impl<S: Transport> Connection<S> {
         progress
     }
 
-    /// Sends a message under the reader's prefix, if the client may read it now.
-    fn send_replayed(&mut self, reader: &Reader, mut message: Message, is_live: bool) {
-        let session = self.protocol.session();
+    /// Sends a message under the reader's prefix, if the client may read it and it has not expired.
+    fn send_replayed(&mut self, reader: &Reader, replayed: Replayed, is_live: bool) {
+        let (session, mut message) = (self.protocol.session(), replayed.message);
+        if reader.subscription.filter.no_local && message.client_id == self.mailbox.client_id {
+            return;
+        }
         let topic = [&reader.prefix[..], &message.publish.topic].concat();
         let fits = topic.len() <= usize::from(u16::MAX);
         if !fits || !session.may_read(&message) || !session.may_replay(&topic) {
@@ -213,9 +250,8 @@ impl<S: Transport> Connection<S> {
         message.publish.topic = topic.into();
         if self.protocol.version() == Version::V5 {
             let source = Bytes::from_static(if is_live { b"live" } else { b"stored" });
-            let time = message.stored_ms.to_string().into();
+            let time = replayed.time_ms.to_string().into();
             let properties = message.publish.properties.get_or_insert_default();
-            properties.expiry_s = None;
             // The publisher must not be able to forge these two.
             (properties.user).retain(|(name, _)| *name != TIME && *name != SOURCE);
             properties.user.extend([(TIME, time), (SOURCE, source)]);
@@ -223,10 +259,14 @@ impl<S: Transport> Connection<S> {
         let mut delivery = Delivery {
             message: Arc::new(message),
             qos: QoS::AtMostOnce,
-            subscription_ids: reader.subscription_id.into_iter().collect(),
+            subscription_ids: reader.subscription.subscription_id.into_iter().collect(),
+            position: Some(replayed.position),
             ..Delivery::default()
         };
-        // The message stays in the log, so one that this client cannot take is not lost.
-        let _ = self.send(&mut delivery);
+        if (self.hub.expiry).apply(&self.hub.site, &self.hub.monitor, &mut delivery) {
+            delivery.position = None;
+            // The message stays in the log, so one that this client cannot take is not lost.
+            let _ = self.send(&mut delivery);
+        }
     }
 }

@@ -60,10 +60,7 @@ impl Expiry {
             return true;
         };
         let age_ms = match delivery.position {
-            Some(at) => {
-                let dates = site.dates(at.partition);
-                dates.now_ms - dates.stored_ms(at.frame, at.offset, message.stored_ms)
-            }
+            Some(at) => site.dates(at.partition).age_ms(at, message.stored_ms),
             None => wall_ms() - message.stored_ms,
         };
         let age_s = age_ms.max(0) / 1000;

@@ -11,6 +11,7 @@
 use bytes::Bytes;
 use edge_site::headers::{INPUT_TOPIC, MQTT_PREFIX, ORIGIN, READ_BY, SPOOLED, unescaped};
 use edge_site::{MESSAGE_BYTES, RecordView};
+pub(crate) use routes::KAFKA_SENDER as PRODUCER;
 use routes::{Kind, Origin, View};
 
 use super::{
@@ -20,9 +21,6 @@ use super::{
 use crate::codec::packet::{Publish, PublishProperties, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::check_name;
-
-/// The sender id for messages from Kafka clients. No MQTT client has it, so No Local never applies.
-pub(crate) const PRODUCER: &[u8] = b"\0kafka";
 
 /// The maximum number of user properties in a message, which is the same as for MQTT clients.
 const USER_COUNT_MAX: usize = 1000;

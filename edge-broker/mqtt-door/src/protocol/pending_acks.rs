@@ -33,6 +33,7 @@ fn options(filter: &SubscribeFilter) -> u8 {
     filter.qos as u8
         | (u8::from(filter.no_local) << 2)
         | (u8::from(filter.retain_as_published) << 3)
+        | (u8::from(filter.is_live_replay()) << 5)
 }
 
 /// The session change that stores a subscription.

@@ -59,9 +59,13 @@ impl Subscription {
 
     /// Whether its retained messages are sent.
     pub(crate) fn wants_retained(&self) -> bool {
+        // Shared subscriptions get none (§4.8.2), as they would reach only one member.
+        !self.is_shared() && !self.is_replay() && self.wants_earlier()
+    }
+
+    /// Whether Retain Handling asks for what was published before this SUBSCRIBE.
+    pub(crate) fn wants_earlier(&self) -> bool {
         match self.filter.retain_handling {
-            // Shared subscriptions get none (§4.8.2), as they would reach only one member.
-            _ if self.is_shared() || self.is_replay() => false,
             RetainHandling::Always => true,
             RetainHandling::IfNew => self.is_new,
             RetainHandling::Never => false,

@@ -7,13 +7,19 @@
 //! They get a will before the leader has judged it if it has QoS 0 or waits in the spool. They also
 //! get this gateway's messages at QoS 0 before the log has put them in order with those of others.
 
+use std::collections::HashSet;
 use std::sync::Arc;
+
+use bytes::Bytes;
+use history::{Filter, Found};
 
 use crate::codec::packet::QoS;
 use crate::digest::Digest;
 use crate::hub::Hub;
 use crate::message::Message;
 use crate::retained::Moment;
+
+type Topics = HashSet<Box<[u8]>>;
 
 /// Starts the corrections that have become necessary. Runs once a second.
 pub(crate) fn correct_subscribers(hub: &Arc<Hub>) {
@@ -23,11 +29,27 @@ pub(crate) fn correct_subscribers(hub: &Arc<Hub>) {
     }
     let hub = hub.clone();
     let correct_all = async move {
-        for (topic, last_sent) in all {
-            correct(&hub, &topic, last_sent).await;
+        let unretained = ending_unretained(&hub, all.iter().map(|it| it.0.clone()).collect()).await;
+        for (topic, last_sent) in all.iter().filter(|it| !unretained.contains(&it.0)) {
+            correct(&hub, topic, *last_sent).await;
         }
     };
     base::spawn(correct_all).detach();
+}
+
+/// Those of some topics whose newest message is not retained. No older one may follow it.
+async fn ending_unretained(hub: &Hub, topics: Topics) -> Topics {
+    let filter = Filter::new(move |topic| topics.contains(topic));
+    let unretained = |it: &Found<'_>| (!it.view.is_retained()).then(|| it.mqtt_topic().into());
+    let mut found = Topics::new();
+    if let Ok(mut values) = hub.history.last_values(filter, Bytes::new()).await {
+        while !values.is_done()
+            && let Ok(some) = values.next(unretained).await
+        {
+            found.extend(some);
+        }
+    }
+    found
 }
 
 async fn correct(hub: &Hub, topic: &[u8], last_sent: Digest) {

@@ -21,6 +21,7 @@ use edge_site::{Compression, LossCause, RecordBatch, Site, Unpacked};
 use kafka_wire::BatchBuilder;
 
 use super::copying::{Copying, Progress};
+use super::early::EarlyValues;
 use crate::codec::packet::Publish;
 use crate::message::{AsRecord, Message, MqttRecord, travels_via_log};
 use crate::metrics::Monitor;
@@ -52,6 +53,7 @@ pub(crate) struct Relay {
     monitor: Arc<Monitor>,
     router: Arc<Router>,
     subscriptions: Arc<Subscriptions>,
+    early: EarlyValues,
     forward: RwLock<Option<Arc<Forwarder>>>,
     waiting: Mutex<Waiting>,
 }
@@ -113,12 +115,14 @@ impl Relay {
         monitor: Arc<Monitor>,
         router: Arc<Router>,
         subscriptions: Arc<Subscriptions>,
+        early: EarlyValues,
     ) -> Relay {
         Relay {
             site,
             monitor,
             router,
             subscriptions,
+            early,
             forward: RwLock::default(),
             waiting: Mutex::default(),
         }
@@ -195,6 +199,7 @@ impl Relay {
 
     fn deliver(&self, message: Arc<Message>) {
         let (topic, client_id) = (message.publish.topic.clone(), message.client_id.clone());
+        self.early.note(&message.publish, &client_id, wall_ms());
         let subscriptions = &self.subscriptions;
         subscriptions.deliver_live(&topic, &client_id, Moment::MAX, || message);
     }

@@ -382,7 +382,7 @@ fn subscription(filter: &str, subscribed: &Subscribed) -> Subscription {
             qos: QoS::from_bits(options & 3).unwrap_or_default(),
             no_local: options & 4 != 0,
             retain_as_published: options & 8 != 0,
-            retain_handling: RetainHandling::Always,
+            retain_handling: RetainHandling::never_if(options & 32 != 0),
         },
         subscription_id: id,
         is_new: false,

@@ -178,14 +178,14 @@ impl Subscriptions {
 }
 
 impl Subscriber {
-    fn subscription(&self, filter: Bytes) -> Subscription {
+    pub(super) fn subscription(&self, filter: Bytes) -> Subscription {
         Subscription {
             filter: SubscribeFilter {
                 filter,
                 qos: self.qos,
                 no_local: self.no_local,
                 retain_as_published: self.retain_as_published,
-                retain_handling: RetainHandling::Always,
+                retain_handling: RetainHandling::never_if(self.is_live_replay),
             },
             subscription_id: self.subscription_id,
             is_new: false,

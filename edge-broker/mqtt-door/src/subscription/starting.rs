@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use edge_site::Site;
 
 use super::Subscriptions;
@@ -107,12 +108,12 @@ impl Subscriptions {
         Some(since)
     }
 
-    /// The identifier that a session's subscription has, if any.
-    pub(crate) fn identifier_of(&self, session: u64, filter: &[u8]) -> Option<u32> {
+    /// A session's subscription to a filter.
+    pub(crate) fn get(&self, session: u64, filter: &Bytes) -> Option<Subscription> {
         let mut tree = self.tree_mut();
         let subscriber = tree.subscribers.remove(filter, session)?;
-        let identifier = subscriber.subscription_id;
+        let subscription = subscriber.subscription(filter.clone());
         tree.subscribers.insert(filter, session, subscriber);
-        identifier
+        Some(subscription)
     }
 }

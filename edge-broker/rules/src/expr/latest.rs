@@ -15,6 +15,7 @@ const TOPIC_BYTES_MAX: usize = 1024;
 pub struct LastValue {
     pub json: Json,
     pub arrival_ms: i64,
+    pub expiry_s: Option<u32>,
 }
 
 /// Knows the values that were stored before the message which a rule is working on.
@@ -74,11 +75,14 @@ impl<'a> Row<'a> {
 pub(super) fn value<'a>(arguments: &'a [Expr], path: &[Part], row: &Row<'a>) -> Option<&'a Json> {
     let topic = arguments[0].typed(row, Value::into_text)?;
     let last = (topic.len() <= TOPIC_BYTES_MAX).then(|| row.lookups?.get(&topic))??;
-    if let Some(seconds) = arguments.get(1) {
-        let age_ms = row.timestamp_ms.saturating_sub(last.arrival_ms);
-        if age_ms as f64 > seconds.typed(row, |it| it.number())? * 1000.0 {
-            return None;
-        }
+    let age_ms = row.timestamp_ms.saturating_sub(last.arrival_ms);
+    if (last.expiry_s).is_some_and(|expiry_s| age_ms >= i64::from(expiry_s) * 1000) {
+        return None;
+    }
+    if let Some(seconds) = arguments.get(1)
+        && age_ms as f64 > seconds.typed(row, |it| it.number())? * 1000.0
+    {
+        return None;
     }
     find(&last.json, path)
 }
@@ -106,6 +110,11 @@ impl Affixes {
     pub(super) fn is_anchored(&self) -> bool {
         let is_fixed = self.suffix.is_none() || self.prefix.contains('/');
         is_fixed && routes::is_output_topic(self.prefix.as_bytes())
+    }
+
+    /// Whether there is only one such topic.
+    pub fn is_whole(&self) -> bool {
+        self.suffix.is_none()
     }
 
     pub fn matches(&self, topic: &[u8]) -> bool {

@@ -67,12 +67,12 @@ impl Table {
     pub fn insert(&mut self, topic: Bytes, update: Option<(Order, Update)>) {
         let earlier = self.entries.remove(&topic);
         self.bytes -= earlier.as_ref().map_or(0, |it| it.bytes);
-        let payload_bytes = update.as_ref().map_or(0, |it| it.1.payload.len());
+        let bytes = update.as_ref().map_or(topic.len(), |it| it.1.bytes());
         let entry = Entry {
             update,
             parsed: None,
             is_used: earlier.is_some_and(|it| it.is_used),
-            bytes: ENTRY_BYTES + topic.len() + payload_bytes,
+            bytes: ENTRY_BYTES + bytes,
         };
         self.make_room(entry.bytes);
         self.bytes += entry.bytes;
@@ -126,6 +126,7 @@ pub fn parse(update: &Update) -> Option<Arc<LastValue>> {
     Some(Arc::new(LastValue {
         json: parse_payload(&update.payload, None, true)?,
         arrival_ms: update.arrival_ms,
+        expiry_s: update.expiry_s,
     }))
 }
 

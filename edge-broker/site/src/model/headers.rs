@@ -15,6 +15,10 @@ pub const ESCAPE: &[u8] = b"user.";
 /// reserved, because it travels from broker to broker as a user property.
 pub const VIA: &[u8] = b"edge-via";
 
+/// Says in the copy of a last value where its message was. It counts only in the topic of those
+/// copies, and ahead of all user properties, so it is not reserved.
+pub const KEPT: &[u8] = b"edge-kept";
+
 macro_rules! reserved {
     ($($(#[$doc:meta])* $constant:ident = $name:literal;)*) => {
         $($(#[$doc])* pub const $constant: &[u8] = $name;)*

@@ -33,7 +33,8 @@ impl Level {
     pub const TENTH: Level = Level(10);
     /// Marks late frames, and stores what MQTT sessions have had beyond their positions.
     pub(crate) const DELIVERIES: Level = Level(11);
-    /// Stores which frames a subscription is owed from the separation in which it was made.
+    /// Stores which frames a subscription is owed from the separation in which it was made, and
+    /// copies of last values.
     pub(crate) const TWELFTH: Level = Level(12);
     /// The level of this program.
     pub const NEWEST: Level = Level::TWELFTH;

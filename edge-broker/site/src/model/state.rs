@@ -468,6 +468,11 @@ impl State {
         self.level >= Level::TWELFTH
     }
 
+    /// Whether every leader keeps the last values that rules ask for: from log level 12 on.
+    pub fn keeps_last_values(&self) -> bool {
+        self.level >= Level::TWELFTH
+    }
+
     /// Whether frames say when their messages were accepted: in a site, from log level 11 on.
     pub fn dates_frames(&self) -> bool {
         self.level >= Level::DELIVERIES && self.members.list.len() > 1

@@ -7,6 +7,7 @@ use edge_log::TopicPartition;
 
 use super::Site;
 use crate::model::clock_steps::ClockSteps;
+use crate::model::committed_frame::LogPosition;
 use crate::model::set_back::SetBack;
 use crate::model::{Correction, corrected_ms};
 use crate::shell::site_thread::read_clocks_with_sleep;
@@ -27,6 +28,11 @@ impl Dates {
         let stored_ms = corrected_ms(&self.corrections, offset, stored_ms);
         self.clock_steps
             .corrected_ms(self.set_back.date_ms(frame, stored_ms))
+    }
+
+    /// The age of the record at a position, which has this timestamp.
+    pub fn age_ms(&self, at: LogPosition, stored_ms: i64) -> i64 {
+        self.now_ms - self.stored_ms(at.frame, at.offset, stored_ms)
     }
 }
 

@@ -30,6 +30,10 @@ use crate::shell::shared::Shared;
 pub struct SpooledProposal {
     /// The proposal number. The numbers increase but may have gaps.
     pub number: u64,
+    /// The last frame that the gateway had when it accepted the records.
+    pub seen: u64,
+    /// When that was, by the site's time.
+    pub accepted_ms: i64,
     /// Those records, collected into one batch per partition. They have no offsets yet, so each
     /// batch starts at 0. A topic may be provisional: a local stand-in for one that no leader has
     /// created yet.
@@ -52,6 +56,8 @@ impl SpooledProposal {
         let batches = builders.map(|(tp, mut builder)| (tp, builder.build(0, 0)));
         Ok(SpooledProposal {
             number: proposal.number,
+            seen: proposal.arrival.map_or(u64::MAX, |it| it.seen),
+            accepted_ms: proposal.arrival.map_or(0, |it| it.site_ms),
             batches: batches.collect(),
         })
     }
