@@ -246,7 +246,7 @@ fn a_filter_is_split_after_its_prefix() {
         parts("$history/1h//a"),
         Ok(("$history/1h/".into(), "/a".into()))
     );
-    for same in ["$history/3600000/a", "$history/1970-01-01T01:00Z/a"] {
+    for same in ["$history/3600s/a", "$history/1970-01-01T01:00Z/a"] {
         assert_eq!(
             parse(same).unwrap().since_ms,
             parse("$history/1h/a").unwrap().since_ms
@@ -258,6 +258,9 @@ fn a_filter_is_split_after_its_prefix() {
         "$history/#",
         "$history/+/a",
         "$history/1h",
+        "$history/3600/a",
+        "$history/-3600/a",
+        "$history/20261121/a",
         "$history/a/b",
     ] {
         assert!(parse(wrong).is_err(), "{wrong}");

@@ -149,6 +149,7 @@ fn a_request_needs_a_login_and_the_right_and_learns_what_is_wrong() {
     );
     for (target, words) in [
         ("/history/a?since=lately", ["since", "\"lately\"", "1h"]),
+        ("/history/a?since=3600", ["since", "\"3600\"", "its unit"]),
         ("/history/a?sinse=1h", ["unknown", "\"sinse\"", "use since"]),
         ("/history/a?every=0", ["every", "\"0\"", "5m"]),
         (

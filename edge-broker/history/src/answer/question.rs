@@ -1,8 +1,6 @@
 //! Parses a question from the parts of a URL, and writes the URL that continues its answer. This
 //! module does no I/O.
 
-use std::ops::Range;
-
 use base::percent_encode;
 use data_encoding::BASE64URL_NOPAD;
 use edge_site::LogPosition;
@@ -16,11 +14,13 @@ const ROWS: u64 = 100_000;
 /// The period, unless the question has a `since`.
 const SINCE_MS: i64 = 3_600_000;
 
-/// Such a number is refused, because it is far more likely to be seconds than a day in 1970.
-const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+/// A number within a year of 0 is refused, because it is far more likely to be seconds or an age
+/// than a day around 1970.
+const YEAR_MS: u64 = 365 * 86_400_000;
 
-const TIME: &str = "an age such as 1h, milliseconds (not seconds) since 1970, or a time such as \
-                    2026-11-21T09:12, which is UTC unless it has a zone; in a URL, write + as %2B";
+const TIME: &str = "an age with its unit such as 1h, milliseconds (not seconds) since 1970, or a \
+                    time such as 2026-11-21T09:12, which is UTC unless it has a zone; in a URL, \
+                    write + as %2B";
 
 /// What is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,18 +108,23 @@ pub struct Question {
 /// Parses milliseconds since 1970, or any time that a command takes.
 pub(crate) fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
     match text.parse() {
-        Ok(ms) => (!SECONDS.contains(&ms)).then_some(ms),
+        Ok(ms) => is_plain(ms).then_some(ms),
         Err(_) => host::times::parse(text, now_ms),
     }
 }
 
 /// Writes a time so that `parse_time` takes it.
 fn write_time(ms: i64) -> String {
-    if SECONDS.contains(&ms) {
-        show_time(ms)
-    } else {
+    if is_plain(ms) {
         ms.to_string()
+    } else {
+        show_time(ms)
     }
+}
+
+/// Whether a time may be written as a number.
+fn is_plain(ms: i64) -> bool {
+    ms == 0 || ms.unsigned_abs() >= YEAR_MS
 }
 
 impl Question {
