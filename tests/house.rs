@@ -93,6 +93,7 @@ const CORES: &[&str] = &[
     "edge-broker/history/src/answer/intervals",
     "edge-broker/history/src/answer/question",
     "edge-broker/history/src/answer/rows",
+    "edge-broker/history/src/counter",
     "edge-broker/history/src/early/journal",
     "edge-broker/history/src/early/value",
     "edge-broker/history/src/feed/merge",

@@ -15,6 +15,7 @@
 //! what it no longer has.
 
 mod answer;
+mod counter;
 mod early;
 mod feed;
 mod gap;
@@ -38,6 +39,7 @@ use routes::RoutesNow;
 use smol::lock::Semaphore;
 
 pub use answer::{Answer, Format, MayRead, Question, Subject};
+pub use counter::{Counter, Evidence};
 pub use early::Early;
 pub use early::journal::Mark;
 pub use feed::{Chunk, Feed, Replay};

@@ -15,6 +15,7 @@ mod history;
 mod message_limit;
 mod output;
 mod own_time;
+mod partial;
 mod publisher;
 mod record;
 mod reverse;
@@ -40,6 +41,7 @@ pub use output::{
     retained_topic, spooled_header,
 };
 pub use own_time::{AHEAD_MS_MAX, Implausible, OWN_TIME, check_own_time, own_time_header};
+pub use partial::Partial;
 pub use publisher::{Appending, Publisher, RULE_SENDER_PREFIX, RuleMessage};
 pub use record::{MqttTopics, TOPIC_HEADER};
 pub use reverse::ReverseRoutes;

@@ -14,11 +14,12 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use edge_site::Header;
 use edge_site::headers::{
-    CLIENT_ID, IMPORTED, INPUT_TOPIC, ORIGIN, READ_BY, RETAIN, RULE, SPOOLED, TOPIC, VIA,
+    CLIENT_ID, IMPORTED, INPUT_TOPIC, ORIGIN, PARTIAL, READ_BY, RETAIN, RULE, SPOOLED, TOPIC, VIA,
+    unescaped,
 };
 
-use crate::view::{Origin, View};
-use crate::{OWN_TIME, is_mqtt_topic};
+use crate::view::{Kind, Origin, View};
+use crate::{OWN_TIME, Partial, is_mqtt_topic};
 
 /// The compacted topic with a copy of the last retained output for each MQTT topic. A key is the
 /// output's topic of the log, a slash, and the MQTT topic.
@@ -89,6 +90,17 @@ pub fn input_topic_header(topic: &str) -> Header {
 }
 
 impl View<'_> {
+    /// The mark of a partial row. A published row has it as a user property, whose name is stored
+    /// escaped. As with a reading's own time, a Kafka client can set it, and an MQTT client cannot.
+    pub fn partial(&self) -> Option<Partial> {
+        if self.kind() == Kind::Published && !self.is_published_by_rule() {
+            return None;
+        }
+        let mut headers = self.record.headers();
+        let (_, value) = headers.find(|(name, _)| unescaped(name) == PARTIAL)?;
+        Some(Partial::of_value(value.unwrap_or_default()))
+    }
+
     /// The value of [`spooled_header`], if this is a rule's output that has it.
     pub fn spool_clock_behind_ms(&self) -> Option<i64> {
         self.rule()?;

@@ -5,6 +5,8 @@ use std::pin::Pin;
 use bytes::Bytes;
 use edge_site::{AppendRequest, TopicError};
 
+use crate::Partial;
+
 /// The client id of a message that a rule publishes is this prefix followed by the rule's name.
 pub const RULE_SENDER_PREFIX: &str = "\0rule/";
 
@@ -23,8 +25,10 @@ pub struct RuleMessage {
     pub retain: bool,
     /// The time at which the rule produced the message.
     pub timestamp_ms: i64,
-    /// The own time of the reading that it was made of.
+    /// The own time of the reading that it was made of, or the beginning of its window.
     pub own_time_ms: Option<i64>,
+    /// The mark of a partial row.
+    pub partial: Option<Partial>,
     /// The message's expiry interval, which counts from the timestamp.
     pub expiry_s: Option<u32>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use edge_site::headers::VIA;
 use edge_site::{AppendRequest, TopicError};
-use routes::{Appending, Publisher, RuleMessage};
+use routes::{Appending, Partial, Publisher, RuleMessage};
 
 use super::RETAINED_HEADERS_BYTES;
 use super::batch::Batch;
@@ -71,6 +71,7 @@ fn packet(message: &RuleMessage) -> Publish {
     }
     let own_time = message.own_time_ms.map(|ms| ms.to_string().into());
     (properties.user).extend(own_time.map(|ms| (Bytes::from_static(routes::OWN_TIME), ms)));
+    (properties.user).extend(message.partial.map(Partial::property));
     Publish {
         qos: QoS::AtLeastOnce,
         retain: message.retain,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use edge_site::{Record, headers};
 use kafka_wire::Bytes;
-use routes::{Publisher, RULE_SENDER_PREFIX, RuleMessage};
+use routes::{Partial, Publisher, RULE_SENDER_PREFIX, RuleMessage, check_own_time};
 
 use super::steps::{STEP_BYTES_MAX, Step};
 use super::timers::Delay;
@@ -36,6 +36,14 @@ pub struct Clock {
 
 /// The MQTT topic, the payload and the `edge-via` of an output.
 pub type Content<'a> = [&'a [u8]; 3];
+
+/// How an output stands in time.
+#[derive(Clone, Copy, Default)]
+pub struct Dating {
+    pub age_ms: u64,
+    pub own_time_ms: Option<i64>,
+    pub partial: Option<Partial>,
+}
 
 /// Turns the outputs of a publishing rule into MQTT messages.
 #[derive(Clone)]
@@ -80,13 +88,12 @@ impl Outlet {
     pub fn message(
         &self,
         content: Content<'_>,
-        (age_ms, own_time_ms): (u64, Option<i64>),
+        dating: Dating,
         step: &Step,
     ) -> Option<(RuleMessage, usize)> {
-        let Publishing {
-            retain, expiry_ms, ..
-        } = self.settings;
-        let left_s = expiry_ms.saturating_sub(age_ms).div_ceil(1000) as u32;
+        let retain = self.settings.retain && dating.partial != Some(Partial::Late);
+        let expiry_ms = self.settings.expiry_ms;
+        let left_s = expiry_ms.saturating_sub(dating.age_ms).div_ceil(1000) as u32;
         let [topic, payload, via] = content.map(Bytes::copy_from_slice);
         let message = RuleMessage {
             sender: self.sender.clone(),
@@ -95,11 +102,17 @@ impl Outlet {
             via,
             retain,
             timestamp_ms: self.clock.wall_ms,
-            own_time_ms,
+            own_time_ms: dating.own_time_ms,
+            partial: dating.partial,
             expiry_s: (expiry_ms > 0 && !retain).then_some(left_s),
         };
         let bytes = self.publisher.frame_bytes(&message)?;
         (step.bytes + bytes <= STEP_BYTES_MAX).then_some((message, bytes))
+    }
+
+    /// The beginning of a window as an own time, unless it is from a clock that was not set.
+    pub fn plausible_ms(&self, start_ms: i64) -> Option<i64> {
+        check_own_time(start_ms, self.clock.wall_ms).ok()
     }
 
     /// Publishes the row of a window, or counts it as skipped or expired. The caller splits a step
@@ -108,7 +121,12 @@ impl Outlet {
         let message = |age_ms| {
             let via = header(row, headers::VIA).unwrap_or_default();
             let content = [header(row, headers::TOPIC)?, row.value.as_deref()?, via];
-            self.message(content, (age_ms, own_time_ms(row)), &Step::default())
+            let dating = Dating {
+                age_ms,
+                own_time_ms: own_time_ms(row).or(self.plausible_ms(row.timestamp_ms)),
+                partial: header(row, headers::PARTIAL).map(Partial::of_value),
+            };
+            self.message(content, dating, &Step::default())
         };
         match age_ms.map(message) {
             Some(Some(message)) => step.publish(message),
@@ -131,3 +149,7 @@ pub fn own_time_ms(output: &Record) -> Option<i64> {
         .parse()
         .ok()
 }
+
+#[cfg(test)]
+#[cfg(feature = "sql")]
+mod tests;

@@ -9,7 +9,7 @@ use std::collections::{BinaryHeap, HashMap};
 use edge_site::Now;
 
 use super::deadband::{Comparison, Deadband, KeyHash};
-use super::outlet::{Content, Outlet};
+use super::outlet::{Content, Dating, Outlet};
 use super::steps::{Step, Steps};
 
 const CONTENT_BYTES_MAX: usize = 1024;
@@ -170,7 +170,7 @@ impl Timers {
         let (mut step, now_ms) = (Step::default(), outlet.clock.wall_ms);
         let published = self.all.get(&key).and_then(|timer| {
             let (content, snapshot) = timer.decode()?;
-            let message = outlet.message(content, (0, None), &step)?;
+            let message = outlet.message(content, Dating::default(), &step)?;
             if let Some(deadband) = deadband {
                 deadband.read_snapshot(snapshot);
                 if deadband.compare(key, now_ms) != Comparison::Different {

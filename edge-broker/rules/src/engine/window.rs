@@ -7,13 +7,13 @@
 
 mod by_key;
 mod by_partition;
-mod counter;
 mod group;
+mod latest_rows;
 mod periods;
 
 use edge_site::{Now, Record, RecordView};
 use kafka_wire::Bytes;
-use routes::View;
+use routes::{Partial, View};
 
 use self::by_key::ByKey;
 use self::by_partition::ByPartition;
@@ -126,9 +126,16 @@ impl Settings {
         self.periods.around(extent.start_ms).end
     }
 
-    fn row(&self, extent: Extent, key: &[u8], group: &Group) -> Record {
+    /// Builds a row. It is late if its key has gone on to a later period.
+    fn row(&self, (extent, is_late): (Extent, bool), key: &[u8], group: &Group) -> Record {
         let length_ms = self.end_ms(&extent).saturating_sub(extent.start_ms);
-        group.row(&self.select, &self.rule, (extent, length_ms), key)
+        let mut row = group.row(&self.select, &self.rule, (extent, length_ms), key);
+        if is_late {
+            row.headers.push(Partial::Late.header());
+        } else if extent.is_partial {
+            row.headers.push(Partial::Incomplete.header());
+        }
+        row
     }
 
     /// Writes or publishes a row, whose age counts from `due_ms`.

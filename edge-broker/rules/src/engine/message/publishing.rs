@@ -4,12 +4,13 @@
 //! `None` has skipped its row, and has left the deadband as it was.
 
 use edge_site::headers::VIA;
+use routes::Partial;
 use siphasher::sip128::SipHasher13;
 
 use super::{Message, keyed};
 use crate::engine::deadband::{Comparison, KeyHash, Verdict};
 use crate::engine::key_of;
-use crate::engine::outlet::Outlet;
+use crate::engine::outlet::{Dating, Outlet};
 use crate::engine::timers::Delay;
 use crate::expr::{Expr, Row};
 
@@ -108,8 +109,13 @@ impl Message<'_> {
             (_, Comparison::Different) if holds => self.postpone(key, row)?,
             (Some(age_ms), _) => {
                 let [topic, payload, via] = &self.content(row)?;
-                let times = (age_ms, row.own_time_ms);
-                let message = outlet.message([topic, payload, via], times, self.step)?;
+                let start_ms = outlet.plausible_ms(row.timestamp_ms);
+                let dating = Dating {
+                    age_ms,
+                    own_time_ms: row.own_time_ms.or(start_ms.filter(|_| windows_ms > 0)),
+                    partial: self.partial(),
+                };
+                let message = outlet.message([topic, payload, via], dating, self.step)?;
                 if let Some(deadband) = &mut self.deadband {
                     let fits = deadband.write(key, row.timestamp_ms, self.step, self.steps);
                     fits.then_some(())?;
@@ -125,7 +131,16 @@ impl Message<'_> {
         self.deadband.is_some() || outlet.settings.retain
     }
 
+    /// The mark of the input, if that is the partial row of another rule.
+    fn partial(&self) -> Option<Partial> {
+        self.view.rule()?;
+        self.view.partial()
+    }
+
     fn is_superseded(&self, outlet: &Outlet, key: KeyHash, row: &Row<'_>) -> bool {
+        if self.deadband.is_some() && self.partial() == Some(Partial::Late) {
+            return true;
+        }
         let written_ms = || self.deadband.as_ref()?.written_ms(key);
         let now_ms = outlet.clock.wall_ms;
         self.newest.spool_clock_behind_ms.is_some()

@@ -4,7 +4,7 @@
 //! ```text
 //! times of one key   10:01  10:04  10:07  10:02  10:03  10:11
 //! its track          ├─ 10:00 ──┤  ├─ 10:05 ──────────┤ ├─ 10:10
-//! its stragglers                          ├─ 10:00 ──┤            a partial row
+//! its stragglers                          ├─ 10:00 ──┤            a late row
 //! ```
 //! A track is stored in the step of each row that changes it, so no input is read twice.
 
@@ -13,11 +13,11 @@ use std::hash::Hasher;
 
 use edge_site::state::INCARNATION_JUMP;
 use edge_site::{Now, headers};
+use history::{Counter, Evidence};
 use routes::{Implausible, check_own_time, own_time_header};
 use serde::{Deserialize, Serialize};
 use siphasher::sip128::{Hasher128, SipHasher13};
 
-use super::counter::Counter;
 use super::group::{Addition, Extent, Group};
 use super::{Correct, GRACE_MS, Reading, Settings, Windows};
 use crate::engine::steps::{Step, Steps};
@@ -26,6 +26,10 @@ use crate::engine::{KeyHash, key_of};
 /// How long a key must be quiet before a window of own times closes. Its sender may still be
 /// emptying a buffer.
 const QUIET_MS: u64 = 60_000;
+
+/// Precedes the evidence of a track's counters, at the end of its stored form. No window begins so,
+/// and version 0.9 therefore ignores it.
+const EVIDENCE_MARK: [u8; 5] = [0xff; 5];
 
 pub struct ByKey {
     settings: Settings,
@@ -76,11 +80,11 @@ impl Windows for ByKey {
     fn restore(&mut self, hash: KeyHash, state: Option<&[u8]>) {
         self.take_window(hash);
         self.tracks.remove(&hash);
-        let Some((track, rest)) = state.and_then(|it| postcard::take_from_bytes(it).ok()) else {
+        let stored = state.and_then(|it| postcard::take_from_bytes::<Track>(it).ok());
+        let Some((mut track, mut rest)) = stored else {
             return;
         };
-        self.tracks.insert(hash, track);
-        if let Some((extent, key, mut group)) = Group::decode(rest) {
+        if let Some((extent, key, mut group)) = Group::decode(&mut rest) {
             group.stored_to = None;
             let window = Window {
                 extent,
@@ -90,6 +94,12 @@ impl Windows for ByKey {
             };
             self.put_window(hash, window);
         }
+        let rest = rest.strip_prefix(&EVIDENCE_MARK).unwrap_or_default();
+        let all: Vec<Evidence> = postcard::from_bytes(rest).unwrap_or_default();
+        for (counter, evidence) in track.counters.iter_mut().zip(all) {
+            counter.evidence = evidence;
+        }
+        self.tracks.insert(hash, track);
     }
 
     /// A window that was opened before the clock was set moves to the corrected time as a whole.
@@ -239,14 +249,20 @@ impl ByKey {
         self.open.insert(hash, window);
     }
 
-    /// The stored form of a track, which is followed by that of its open window.
+    /// The stored form of a track, which is followed by its open window and by its evidence.
     fn encode(&self, hash: KeyHash, window: Option<&Window>) -> Option<Vec<u8>> {
-        let mut state = postcard::to_vec(self.tracks.get(&hash)?).ok()?;
+        let track = self.tracks.get(&hash)?;
+        let mut state = postcard::to_vec(track).ok()?;
         state.extend(
             window
                 .iter()
                 .flat_map(|it| it.group.encode(it.extent, &it.key)),
         );
+        if !track.counters.is_empty() {
+            let all = Vec::from_iter(track.counters.iter().map(|it| &it.evidence));
+            state.extend(EVIDENCE_MARK);
+            state.extend(postcard::to_vec(&all).ok()?);
+        }
         Some(state)
     }
 
@@ -273,7 +289,8 @@ impl ByKey {
         // Offsets jump where the log has gone back to an earlier state, as in a restore.
         let next = self.next.get(&extent.partition).copied().unwrap_or(0);
         extent.is_partial |= next - extent.first >= INCARNATION_JUMP;
-        let mut row = self.settings.row(extent, &key, &group);
+        let is_late = (self.tracks.get(&hash)).is_some_and(|it| it.is_for_stragglers);
+        let mut row = self.settings.row((extent, is_late), &key, &group);
         if self.has_own_times && check_own_time(extent.start_ms, extent.last_ms).is_ok() {
             row.timestamp_ms = extent.last_ms;
             row.headers.push(own_time_header(extent.start_ms));
@@ -281,11 +298,7 @@ impl ByKey {
         let quiet_at_ms = extent.last_ms.saturating_add_unsigned(self.quiet_ms());
         let due_ms = self.settings.end_ms(&extent).max(quiet_at_ms);
         self.settings.write(row, (extent, due_ms), step);
-        if self
-            .tracks
-            .get(&hash)
-            .is_some_and(|it| it.is_for_stragglers)
-        {
+        if is_late {
             self.tracks.remove(&hash);
         }
         step.remember(hash, self.encode(hash, None));

@@ -23,6 +23,7 @@ use edge_site::{Now, RecordView, headers};
 use siphasher::sip128::SipHasher13;
 
 use super::group::{Addition, Extent, Group};
+use super::latest_rows::LatestRows;
 use super::{Correct, GRACE_MS, Reading, Settings, Windows};
 use crate::engine::steps::{STEP_BYTES_MAX, Step, Steps};
 use crate::engine::{KeyHash, key_of};
@@ -41,6 +42,7 @@ pub struct ByPartition {
     keys: usize,
     group_bytes: usize,
     held_bytes: usize,
+    latest_rows: LatestRows,
 }
 
 #[derive(Default)]
@@ -84,7 +86,7 @@ impl Windows for ByPartition {
 
     fn resume(&mut self, marks: &[i64], corrected_ms: Correct<'_>) {
         for state in std::mem::take(&mut self.loaded).into_values().flatten() {
-            let Some((extent, key, group)) = Group::decode(&state) else {
+            let Some((extent, key, group)) = Group::decode(&mut &state[..]) else {
                 continue;
             };
             let window = self.open.entry(extent.partition).or_default();
@@ -119,6 +121,7 @@ impl Windows for ByPartition {
             open.held.counts.closed_by_late += u64::from(period.end < open.extent.start_ms);
             let joins = (period.start..=period.end).contains(&open.extent.start_ms);
             if !joins || self.group_bytes > self.settings.group_bytes_max() {
+                self.latest_rows.wall_ms = now.wall_ms;
                 self.close(partition, steps);
             }
         }
@@ -188,6 +191,7 @@ impl Windows for ByPartition {
     /// it has been open for its whole length, whatever the clocks of its senders say. In both cases
     /// it waits for the rules that write its input.
     fn close_overdue(&mut self, now: Now, is_at_end: &dyn Fn(u32) -> bool, steps: &mut Steps) {
+        self.latest_rows.wall_ms = now.wall_ms;
         let is_overdue = |window: &Window| {
             let end_ms = self.settings.end_ms(&window.extent);
             let length_ms = end_ms.abs_diff(window.extent.start_ms);
@@ -216,6 +220,7 @@ impl Windows for ByPartition {
 impl ByPartition {
     pub fn new(settings: Settings) -> ByPartition {
         ByPartition {
+            latest_rows: LatestRows::new(settings.keys_max),
             settings,
             open: BTreeMap::new(),
             loaded: BTreeMap::new(),
@@ -257,11 +262,11 @@ impl ByPartition {
         steps.push(step);
     }
 
-    fn write_row(&self, extent: Extent, key: &[u8], group: &Group, step: &mut Step) {
-        let (row, end_ms) = (
-            self.settings.row(extent, key, group),
-            self.settings.end_ms(&extent),
-        );
+    fn write_row(&mut self, extent: Extent, key: &[u8], group: &Group, step: &mut Step) {
+        let hash = state_key(extent.partition, key);
+        let is_late = self.latest_rows.note(hash, extent.start_ms);
+        let row = self.settings.row((extent, is_late), key, group);
+        let end_ms = self.settings.end_ms(&extent);
         self.settings.write(row, (extent, end_ms), step);
     }
 }

@@ -1,13 +1,13 @@
 //! The aggregates of one key in one window, their stored form, and the row that they make.
 
-use edge_site::{Header, Record, headers};
+use edge_site::Record;
+use history::Counter;
 use kafka_wire::Bytes;
 use routes::Sources;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::Reading;
-use super::counter::Counter;
 use crate::expr::{Aggregate, Row, Select, Value};
 
 /// The size limit for the JSON values of a group's `first` and `last` aggregates, divided equally
@@ -142,10 +142,11 @@ impl Group {
         postcard::to_vec(&(extent, key, &sources[..], &self.content)).unwrap_or_default()
     }
 
-    /// The window, the key and the group in a stored state.
-    pub fn decode(state: &[u8]) -> Option<(Extent, &[u8], Group)> {
-        let (extent, key, sources, content): (Extent, _, &[u8], _) =
-            postcard::from_bytes(state).ok()?;
+    /// Takes the window, the key and the group from the front of a stored state.
+    pub fn decode<'s>(state: &mut &'s [u8]) -> Option<(Extent, &'s [u8], Group)> {
+        let ((extent, key, sources, content), rest): ((Extent, _, &[u8], _), _) =
+            postcard::take_from_bytes(state).ok()?;
+        *state = rest;
         let group = Group {
             sources: Sources::from_bytes(sources)?,
             content,
@@ -178,16 +179,11 @@ impl Group {
             ..Row::default()
         });
         let topic = self.content.output_topic.as_deref();
-        let mut headers = self.sources.output_headers(rule, topic);
-        headers.extend(extent.is_partial.then(|| Header {
-            key: Bytes::from_static(headers::PARTIAL),
-            value: Some(Bytes::from_static(b"1")),
-        }));
         Record {
             timestamp_ms: extent.start_ms,
             key: key.map(Bytes::copy_from_slice),
             value: payload.map(Bytes::from),
-            headers,
+            headers: self.sources.output_headers(rule, topic),
         }
     }
 }

@@ -98,12 +98,13 @@ fn a_counter_goes_on_in_the_next_window_and_a_straggler_adds_nothing_to_it() {
     let lists = [
         json!([["a", 1, 100.1], ["a", 9, 104.3], ["b", 55, 7]]),
         json!([["a", 12, 110], ["a", 5, 102], ["a", 11, 108], ["a", 31, 2]]),
+        json!([["a", 32, 2]]),
     ];
     let expected = [
         r#"a 0 {"n":2,"kwh":4.2}"#,
         r#"a 10 {"n":2,"kwh":5.7}"#,
         r#"a 0 {"n":1,"kwh":null} partial"#,
-        r#"a 30 {"n":1,"kwh":2}"#,
+        r#"a 30 {"n":2,"kwh":2}"#,
         r#"b 50 {"n":1,"kwh":0}"#,
     ];
     assert_eq!(output(&config(), &lists, || false), expected);
@@ -153,5 +154,33 @@ fn the_rows_are_the_same_after_whichever_step_of_a_list_the_rule_is_interrupted(
             output(&config, &lists, || random.u8(..3) == 0) == whole,
             "{seed}"
         );
+    }
+}
+
+#[test]
+fn a_reading_that_waits_outlasts_its_window_and_a_crash() {
+    let readings = [(1, 100), (2, 120), (9, 3), (11, 8), (12, 9000), (21, 9)];
+    let lists = readings.map(|(second, kwh)| json!([["a", second, kwh]]));
+    let expected = [
+        r#"a 0 {"n":3,"kwh":20}"#,
+        r#"a 10 {"n":2,"kwh":8}"#,
+        r#"a 20 {"n":1,"kwh":1}"#,
+    ];
+    assert_eq!(output(&config(), &lists, || false), expected);
+    assert_eq!(output(&config(), &lists, || true), expected);
+}
+
+#[test]
+fn version_0_9_reads_a_track_with_and_without_its_window() {
+    type OldTrack = (bool, Option<i64>, Vec<(Option<f64>, f64, u8)>);
+    let mut engine = Engine::new(config().compile().unwrap());
+    feed(&mut engine, &message(0, &json!([["a", 1, 5], ["a", 2, 7]])));
+    for is_open in [true, false] {
+        let states = engine.poll_step(true).unwrap().states;
+        let state = states.into_values().flatten().next().unwrap();
+        let (track, mut rest) = postcard::take_from_bytes::<OldTrack>(&state).unwrap();
+        assert_eq!(track.2, [(Some(7.0), 2.0, 0)]);
+        assert_eq!(Group::decode(&mut rest).is_some(), is_open);
+        engine.handle_end();
     }
 }

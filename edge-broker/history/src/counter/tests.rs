@@ -1,0 +1,183 @@
+//! Known runs of readings, and seeded meters, rain gauges and daily totals with wrong readings.
+
+use fastrand::Rng;
+
+use super::*;
+
+fn total(readings: &[f64]) -> f64 {
+    let mut counter = Counter::default();
+    let growths = readings.iter().map(|it| counter.advance(*it));
+    growths.inspect(|it| assert!(*it >= 0.0)).sum()
+}
+
+#[track_caller]
+fn assert_totals(cases: &[(&str, f64)]) {
+    for (text, expected) in cases {
+        let total = total(&Vec::from_iter(text.split(' ').flat_map(str::parse)));
+        assert!((total - expected).abs() < 1e-6, "{text}: {total}");
+    }
+}
+
+#[test]
+fn a_reset_counts_from_zero_and_zeros_and_dips_add_nothing() {
+    assert_totals(&[
+        ("100 105 120", 20.0),
+        ("100 120 3 8", 28.0),
+        ("100 3 5", 5.0),
+        ("100 120 0 8", 28.0),
+        ("100 120 119 110 125", 25.0),
+        ("100 120 0 121 0 125", 25.0),
+        ("396 397 0 0 0 413", 17.0),
+        ("397 0 0 395 398", 1.0),
+        ("100 101 0 0 50", 51.0),
+        ("200 201 0 0 150 151", 152.0),
+        ("0 2 0 0 2", 4.0),
+        ("0 0 5", 5.0),
+        ("-5 -3 1 2", 7.0),
+        ("32760 32765 -32766 -32761", 10.0),
+    ]);
+}
+
+#[test]
+fn a_wrong_reading_adds_nothing() {
+    assert_totals(&[
+        ("5200 5201 14 5202 5203", 3.0),
+        ("12.5 12.6 12600 12.7 12.8", 0.3),
+        ("1200 1201 800 801 1202 1203", 3.0),
+        ("5200 5201 3 3 5204 5205", 5.0),
+        ("5200 5201 9000 5202 5203", 3.0),
+        ("5200 5201 65535 65535 65535 5202", 2.0),
+        ("5200 5201 0 3000 5202", 2.0),
+        ("5200 5201 0 0 2 5204 5205", 5.0),
+        ("20 20.1 0.1 0.2 65535 0.3", 0.4),
+        ("5200 5201 14 14 99999 5202 5203", 3.0),
+        ("5200 5201 -1 -1 5202", 2.0),
+    ]);
+}
+
+#[test]
+fn a_leap_counts_once_it_lasts_or_the_counter_is_reset_after_it() {
+    assert_totals(&[
+        ("100 101 900", 1.0),
+        ("100 101 900 901", 801.0),
+        ("100 101 900 901 14 902", 802.0),
+        ("1 1.01 51 101 151 201", 200.0),
+        ("0.2 0.4 5 5", 4.8),
+        ("0.2 0.4 5 0 0", 4.8),
+        ("2 3 20 1 2", 20.0),
+    ]);
+}
+
+#[test]
+fn first_readings_of_nothing_book_no_register() {
+    assert_totals(&[
+        ("0 0 5200 5201", 1.0),
+        ("0 5200 0 0 5200 5200 5201", 1.0),
+        ("14 5200 5201 5202", 2.0),
+        ("0 0 25 50", 50.0),
+    ]);
+}
+
+/// The true readings of a counter, and the growth that they stand for.
+type Run = (Vec<f64>, f64);
+
+/// A meter that is sometimes idle, and sometimes unheard for long.
+fn meter(random: &mut Rng) -> Run {
+    let unit = 10f64.powi(random.i32(-2..3));
+    let mut readings = vec![unit * f64::from(random.u32(5000..1_000_000))];
+    for at in 0..500 {
+        let steps = match random.u8(..100) {
+            0 if (10..490).contains(&at) => random.u32(100..3000),
+            1..20 if at > 0 => 0,
+            _ => random.u32(1..5),
+        };
+        readings.push(readings[at] + unit * f64::from(steps));
+    }
+    let growth = readings[500] - readings[0];
+    (readings, growth)
+}
+
+/// A total that is reset after each 48 readings, and grows by `step` with each.
+fn days(random: &mut Rng, step: fn(&mut Rng, u32) -> f64) -> Run {
+    let (mut readings, mut growth) = (vec![0.0], 0.0);
+    for _ in 0..20 {
+        let mut total = 0.0;
+        for half_hour in 0..48 {
+            total += step(random, half_hour);
+            readings.push(total);
+        }
+        growth += total;
+    }
+    (readings, growth)
+}
+
+fn rain_gauge(random: &mut Rng) -> Run {
+    days(random, |random, half_hour| match random.u8(..100) {
+        _ if half_hour < 2 => 0.0,
+        0 => 0.25 * f64::from(random.u8(5..30)),
+        1..10 => 0.25 * f64::from(random.u8(1..3)),
+        _ => 0.0,
+    })
+}
+
+/// A house, whose total is never seen at 0.
+fn daily_total(random: &mut Rng) -> Run {
+    days(random, |random, _| 0.125 * f64::from(random.u8(1..8)))
+}
+
+/// Gives what a source sends in place of a reading.
+type Wrong = fn(&mut Rng, f64) -> f64;
+
+/// Makes some readings wrong, alone or two in a row, and never the first or the last ones.
+fn spoil(readings: &mut [f64], random: &mut Rng, wrong: Wrong) {
+    let mut at = 48;
+    while at < readings.len() - 10 {
+        let value = wrong(random, readings[at]);
+        readings[at..at + random.usize(1..=2)].fill(value);
+        at += random.usize(6..60);
+    }
+}
+
+/// Asserts the largest share of its growth by which a run is off, and the mean of those shares.
+fn assert_near_truth(run: fn(&mut Rng) -> Run, wrong: Wrong, [error_max, mean_max]: [f64; 2]) {
+    let mut sum = 0.0;
+    for seed in 0..500 {
+        let mut random = Rng::with_seed(seed);
+        let (mut readings, growth) = run(&mut random);
+        spoil(&mut readings, &mut random, wrong);
+        let error = (total(&readings) - growth).abs() / growth;
+        assert!(error <= error_max, "seed {seed} is off by {error}");
+        sum += error;
+    }
+    assert!(sum / 500.0 <= mean_max, "the mean is {}", sum / 500.0);
+}
+
+#[test]
+fn a_meter_with_seeded_glitches_gives_its_true_growth() {
+    let wrong = |random: &mut Rng, reading: f64| match random.u8(..7) {
+        0 => 0.0,
+        1 => -1.0,
+        2 => reading * 1000.0,
+        3 => reading / 1000.0,
+        4 => reading * (0.1 + random.f64() * 0.89),
+        5 => reading * 100.0 + 65535.0,
+        _ => f64::from(u32::MAX),
+    };
+    assert_near_truth(meter, |_, reading| reading, [1e-6; 2]);
+    assert_near_truth(meter, wrong, [0.05, 0.001]);
+}
+
+fn error_value(random: &mut Rng, _: f64) -> f64 {
+    [-9999.0, 65535.0, 999_999.9][random.usize(..3)]
+}
+
+/// A day that begins with a cloudburst looks like a meter that is back after zeros.
+#[test]
+fn a_rain_gauge_with_seeded_glitches_stays_near_its_true_growth() {
+    assert_near_truth(rain_gauge, error_value, [0.25, 0.04]);
+}
+
+#[test]
+fn a_daily_total_with_seeded_glitches_stays_near_its_true_growth() {
+    assert_near_truth(daily_total, error_value, [0.02, 0.004]);
+}
