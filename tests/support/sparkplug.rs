@@ -1,7 +1,8 @@
 //! Writes Sparkplug B payloads byte by byte, independently of the program's decoder.
 
-/// The number of this type in the specification.
+/// The numbers of these types in the specification.
 const INT16: u64 = 2;
+const INT32: u64 = 3;
 
 /// A metric with an integer.
 #[derive(Clone, Copy, Default)]
@@ -12,6 +13,7 @@ pub struct Metric<'m> {
     pub value: i32,
     pub timestamp_ms: Option<i64>,
     pub is_historical: bool,
+    pub quality: Option<u32>,
 }
 
 /// A metric of a birth, with the type Int16 and the value 0.
@@ -44,10 +46,22 @@ pub fn payload(metrics: &[Metric<'_>]) -> Vec<u8> {
             number(&mut fields, 3, timestamp_ms as u64);
         }
         number(&mut fields, 5, metric.is_historical.into());
+        if let Some(code) = metric.quality {
+            bytes(&mut fields, 9, &quality(code));
+        }
         number(&mut fields, 10, metric.value.cast_unsigned().into());
         bytes(&mut payload, 2, &fields);
     }
     payload
+}
+
+fn quality(code: u32) -> Vec<u8> {
+    let (mut properties, mut value) = (Vec::new(), Vec::new());
+    number(&mut value, 1, INT32);
+    number(&mut value, 3, code.into());
+    bytes(&mut properties, 1, b"Quality");
+    bytes(&mut properties, 2, &value);
+    properties
 }
 
 fn number(out: &mut Vec<u8>, field: u64, value: u64) {

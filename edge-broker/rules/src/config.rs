@@ -2,6 +2,7 @@
 
 mod alarm;
 mod compile;
+mod keys;
 mod publishing;
 mod times;
 mod warnings;
@@ -77,7 +78,8 @@ settings::settings! {
              is empty, the output is the message as it is.";
         key: String = String::new(), Text,
             "An SQL expression for the key of the output, such as \"payload.id\". Each key has its \
-             own deadband or window. If it is empty, the key of the input is used.";
+             own deadband or window. If it is empty, the key of the input is used, or for each \
+             Sparkplug metric its group, node, device and name.";
         mqtt_topic: String = String::new(), Text,
             "An SQL expression for the MQTT topic of the output, such as \"topic || '/mean'\". If \
              it is empty, the MQTT topic of the input is used.";

@@ -29,8 +29,8 @@ pub use self::deadband::{Band, KeyHash};
 use self::lists::Lists;
 use self::message::{Message, is_foreign, unread};
 use self::newest::Newest;
-use self::outlet::Outlet;
 pub use self::outlet::{Clock, Publishing, header, own_time_ms};
+use self::outlet::{Dating, Outlet};
 pub use self::parsing::parse_payload;
 pub use self::shape::Shape;
 use self::steps::Steps;
@@ -243,6 +243,19 @@ impl Engine {
     pub fn forget_last_values(&mut self) {
         if let Some(deadband) = &mut self.deadband {
             deadband.forget_all(&mut self.steps);
+        }
+    }
+
+    /// Removes the retained message of an MQTT topic, if the rule publishes.
+    pub fn clear_retained(&mut self, topic: &[u8]) {
+        let Some(mut outlet) = self.outlet.clone() else {
+            return;
+        };
+        outlet.settings.retain = true;
+        let mut step = Step::default();
+        if let Some(message) = outlet.message([topic, b"", b""], Dating::default(), &step) {
+            step.publish(message);
+            self.steps.push(step);
         }
     }
 

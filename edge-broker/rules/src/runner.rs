@@ -131,7 +131,8 @@ impl Rules {
 
     /// Replaces the set of running rules. Rules whose configuration is unchanged keep running.
     pub fn set(&self, configs: &[RuleConfig], time_zone: &str) {
-        let configs = &with_inherited_times(configs);
+        let configs = with_inherited_times(configs).into_iter();
+        let configs = &Vec::from_iter(configs.map(RuleConfig::with_default_key));
         let zone = Zone::in_force(time_zone, configs).unwrap_or_default();
         time_zone.clone_into(&mut lock(&self.time_zone));
         (self.pieces.is_shared).store(configs.len() > 1, Ordering::Relaxed);
@@ -181,11 +182,18 @@ impl Rules {
     ) -> Result<Trial, String> {
         let time_zone = scope.time_zone.clone();
         let time_zone = time_zone.unwrap_or_else(|| lock(&self.time_zone).clone());
+        let config = &config.clone().with_default_key();
+        let zone = config
+            .needs_time_zone()
+            .then(|| Zone::of_setting(&time_zone));
+        let zone = zone
+            .transpose()
+            .map_err(|why| format!("site.time_zone {why}"))?;
         let context = Context {
             history: &self.history,
             routes: (self.routes)(),
             publisher: &self.publisher,
-            zone: Zone::in_force(&time_zone, std::slice::from_ref(config)).unwrap_or_default(),
+            zone: zone.unwrap_or_default(),
         };
         context.try_rule(config, scope, progress).await
     }

@@ -8,12 +8,14 @@
 
 mod births;
 mod payload;
+mod quality;
 
 use serde_json::{Map, Value as Json, json};
 
 pub use self::births::{Birth, Births, Changes};
 pub use self::payload::Payload;
 use self::payload::{Datatype, Metric, Unusable};
+use self::quality::Quality;
 
 /// The first level of all topics, with its slash.
 pub const NAMESPACE: &str = "spBv1.0/";
@@ -98,7 +100,10 @@ impl Payload {
                 (None, _) | (_, Err(Unusable::UntypedInteger)) => left_out.unknown += 1,
                 _ if metric.is_historical && !has_history => left_out.historical += 1,
                 (name, Ok(value)) => {
-                    metrics.push(self.element(metric, (name, datatype), ("value", value)));
+                    let quality = metric.quality();
+                    let is_void = quality.is_some_and(Quality::is_bad_or_stale);
+                    let value = if is_void { Json::Null } else { value };
+                    metrics.push(self.element(metric, (name, datatype), ("value", value), quality));
                 }
             }
         }
@@ -110,6 +115,7 @@ impl Payload {
         metric: &Metric,
         (name, datatype): Identity<'_>,
         (label, value): (&str, Json),
+        quality: Option<Quality>,
     ) -> Json {
         let mut element = Map::new();
         let mut add = |name: &str, value: Option<Json>| {
@@ -126,6 +132,7 @@ impl Payload {
             metric.timestamp.or(self.timestamp).map(Json::from),
         );
         add("type", datatype.and_then(Datatype::name).map(Json::from));
+        add("quality", quality.map(|it| it.0.into()));
         add("historical", metric.is_historical.then_some(true.into()));
         element.into()
     }
@@ -158,7 +165,7 @@ pub fn sparkplug_as_json(topic: &[u8], payload: &[u8]) -> Option<String> {
             Ok(value) => ("value", value),
             Err(_) => ("raw_value", metric.raw_value()),
         };
-        payload.element(metric, identity, value)
+        payload.element(metric, identity, value, metric.quality())
     };
     let metrics = payload.metrics.iter().map(element).collect();
     Some(payload.with_metrics(metrics).to_string())

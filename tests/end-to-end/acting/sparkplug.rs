@@ -1,6 +1,6 @@
 //! Rules that decode Sparkplug B.
 
-use test_support::bridged::publisher;
+use test_support::bridged::{publisher, retained};
 use test_support::gateway::{Gateway, Setup};
 use test_support::raw_kafka::topics::deleting_records;
 use test_support::scratch;
@@ -110,4 +110,88 @@ fn a_historical_value_is_stored_and_changes_no_alarm() {
     );
     assert_eq!(values(&gateway), [r#"Volts {"v":7}"#, r#"Volts {"v":200}"#]);
     assert_eq!(gateway.values("alarms"), ["false"]);
+}
+
+const HIGH: &str = "[[rule]]\nname = 'high'\ndecode = 'sparkplug'\neach = 'payload.metrics'\n\
+                    alarm = 'item.value > 100'\n";
+
+fn born_high(name: &str, alias: u64) -> Metric<'_> {
+    Metric {
+        value: 200,
+        ..born(name, alias)
+    }
+}
+
+/// The retained messages below `alarm`, once the rules have read all input.
+fn alarms(gateway: &Gateway) -> Vec<String> {
+    feed(gateway, &[]);
+    let mut all = retained(gateway.mqtt(), "alarm/#");
+    all.sort();
+    Vec::from_iter(all.iter().map(|it| it.replace(" (retained)", "")))
+}
+
+#[test]
+fn data_ends_the_alarm_that_a_birth_has_raised_unless_its_quality_is_bad() {
+    let gateway = Setup::fresh().config(HIGH).start();
+    let bad = Metric {
+        quality: Some(0),
+        ..data(2, 0)
+    };
+    send(
+        &gateway,
+        &[
+            ("NBIRTH/a", &[born_high("Volts", 1)]),
+            (
+                "DBIRTH/a/pump",
+                &[born_high("Flow", 1), born_high("Heat", 2)],
+            ),
+            ("DDATA/a/pump", &[data(1, 5), bad]),
+        ],
+    );
+    let expected = [
+        "alarm/high/plant/a/Volts true",
+        "alarm/high/plant/a/pump/Flow false",
+        "alarm/high/plant/a/pump/Heat true",
+    ];
+    assert_eq!(alarms(&gateway), expected);
+}
+
+#[test]
+fn a_rule_that_gets_other_keys_clears_its_old_alarms_and_keeps_its_births() {
+    let folder = scratch();
+    let start = |keys: &str| {
+        Setup::on(folder.path())
+            .config(&(HIGH.to_owned() + keys))
+            .start()
+    };
+    let gateway = start("key = 'topic'");
+    send(&gateway, &[("NBIRTH/a", &[born_high("Volts", 1)])]);
+    assert_eq!(alarms(&gateway), ["alarm/high/spBv1.0/plant/NBIRTH/a true"]);
+    // Only the retained copy of the alarm is left.
+    gateway.kafka().ask(2, &deleting_records("mqtt", 2));
+    publisher(gateway.mqtt()).retain_acked("alarm/high/foreign", b"true");
+    gateway.kill9();
+    let expected = ["alarm/high/foreign true", "alarm/high/plant/a/Volts true"];
+    let gateway = start("");
+    send(&gateway, &[("NDATA/a", &[data(1, 300)])]);
+    assert_eq!(alarms(&gateway), expected);
+    gateway.kill9();
+    let gateway = start("");
+    send(&gateway, &[("NDATA/a", &[])]);
+    assert_eq!(alarms(&gateway), expected);
+}
+
+#[test]
+fn the_names_of_a_birth_near_the_size_limit_outlast_a_kill() {
+    let setup = Setup::fresh().config(VALUES);
+    let gateway = setup.start();
+    let names = Vec::from_iter((0..1000).map(|number| format!("{number:x>880}")));
+    let metrics = Vec::from_iter(names.iter().zip(0..).map(|(name, alias)| born(name, alias)));
+    send(&gateway, &[("NBIRTH/a", &metrics)]);
+    feed(&gateway, &[]);
+    gateway.kill9();
+    let gateway = setup.start();
+    send(&gateway, &[("NDATA/a", &[data(0, 1), data(999, 1)])]);
+    let expected = [0, 999].map(|at| format!(r#"{} {{"v":1}}"#, names[at]));
+    assert_eq!(values(&gateway), expected);
 }

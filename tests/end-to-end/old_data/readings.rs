@@ -242,10 +242,13 @@ fn check_windows(gateway: &Gateway, device: &mut Client) {
 /// Only the stored births have the names of the aliases, and say that the integers have a sign.
 fn check_births(gateway: &Gateway, device: &mut Client) {
     for (topic, alias, name) in [("NDATA/line", 1, "Flow"), ("DDATA/line/pump", 2, "Speed")] {
+        let key = format!("plant/{}/{name}", &topic["NDATA/".len()..]);
         let topic = format!("spBv1.0/plant/{topic}");
         device.publish_acked(&topic, &payload(&[data(alias, -5)]));
-        let metrics = await_values(gateway, "metrics", &topic, 1);
-        assert_eq!(metrics, [json!({ "name": name, "value": -5 })]);
+        let expected = json!({ "name": name, "value": -5 });
+        wait_until(&format!("{expected} under {key}"), AGREED, || {
+            await_values(gateway, "metrics", &key, 1).last() == Some(&expected)
+        });
     }
 }
 

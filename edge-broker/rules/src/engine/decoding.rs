@@ -11,9 +11,9 @@ use super::{Counts, Engine, Step};
 use crate::sparkplug::{Address, Changes, Kind, Payload};
 
 impl Engine {
-    /// Loads a stored birth. Its earlier versions must not be passed.
-    pub fn restore_birth(&mut self, birth: &[u8], stored_ms: i64) {
-        self.births.restore(birth, stored_ms);
+    /// Loads the last version of each stored birth, with the time at which it was stored.
+    pub fn restore_births(&mut self, births: impl IntoIterator<Item = (Vec<u8>, i64)>) {
+        self.births.restore(births);
     }
 
     pub fn forget_births(&mut self) {

@@ -11,8 +11,11 @@ use std::time::{Duration, Instant};
 
 use base::{lock, wall_ms};
 use edge_site::{
-    Cursor, CursorWatch, LossCause, Now, PartitionPlan, Priority, RulePlace, Site, Topic,
+    Cursor, CursorWatch, LossCause, Now, PartitionPlan, Priority, ReadError, RulePlace, Site, Topic,
 };
+use history::{Filter, Found};
+use kafka_wire::Bytes;
+use routes::RULE_SENDER_PREFIX;
 use smol::Timer;
 use smol::future::FutureExt;
 
@@ -73,6 +76,7 @@ impl<'a> Run<'a> {
         let from = await_input(shared, site, &mut watch).await;
         let (mut run, mut engine) = Run::open(shared, site, &shared.config, from).await?;
         run.drop_outdated_state(&mut engine).await?;
+        run.clear_old_alarms(&mut engine).await?;
         run.load_births(&mut engine).await?;
         run.writer.adopt(&shared.config).await?;
         loop {
@@ -181,6 +185,31 @@ impl<'a> Run<'a> {
         }
         engine.forget_last_values();
         self.store_steps(engine, true).await
+    }
+
+    /// Clears the alarms under the keys of the previous configuration, which nothing would end.
+    async fn clear_old_alarms(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
+        let config = &self.shared.config;
+        let Some(prefix) = self.writer.earlier_config().alarms_left_by(config) else {
+            return Ok(());
+        };
+        let sender = format!("{RULE_SENDER_PREFIX}{}", config.name);
+        let own_topic = move |found: &Found<'_>| {
+            let view = found.view;
+            let is_own = view.is_published_by_rule() && view.sender() == Some(sender.as_bytes());
+            (is_own && !found.payload().is_empty()).then(|| found.mqtt_topic().to_vec())
+        };
+        let stopping = |_| ReadError::Stopping;
+        let snapshot = self.shared.history.snapshot().await.map_err(stopping)?;
+        let filter = Filter::new(move |topic| topic.starts_with(prefix.as_bytes()));
+        let mut values = snapshot.last_values(filter, Bytes::new());
+        while !values.is_done() {
+            let topics = values.next(own_topic.clone()).await.map_err(stopping)?;
+            self.set_clock(engine);
+            topics.iter().for_each(|it| engine.clear_retained(it));
+            self.store_steps(engine, true).await?;
+        }
+        Ok(())
     }
 
     /// Gives a rule that begins to decode a topic the births from before its first message.

@@ -86,9 +86,7 @@ impl Tables {
             }
         };
         each_record(site, tp, &mut visit).await?;
-        for (birth, stored_ms) in births.into_values().flatten() {
-            engine.restore_birth(&birth, stored_ms);
-        }
+        engine.restore_births(births.into_values().flatten());
         Ok(())
     }
 

@@ -2,6 +2,9 @@
 //!
 //! A birth that cannot be read or kept still ends the one before it, so that no metric gets a
 //! wrong name.
+//!
+//! A birth that is too large for a frame is stored in parts. The name of each further part has a
+//! fourth level with its number, which no topic can name. So version 0.9 uses just the first.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,8 +17,10 @@ use super::payload::{Datatype, Metric, Payload};
 const BYTES_MAX: usize = 16 << 20;
 /// The memory of a metric or a birth, besides its name.
 const ENTRY_BYTES: usize = 112;
-/// A stored birth must fit into a frame.
-const STORED_BYTES_MAX: usize = 768 << 10;
+/// The size of the metrics in one stored part of a birth, which must fit into a frame.
+const PART_BYTES_MAX: usize = 768 << 10;
+/// The most that a stored metric takes besides its name.
+const STORED_METRIC_BYTES: usize = 20;
 
 /// A birth that is in use is stored again after this long, so that retention does not delete it.
 const REFRESH_MS: u64 = 86_400_000;
@@ -33,6 +38,8 @@ pub struct Births {
 pub struct Birth {
     stored: Stored,
     stored_ms: i64,
+    /// The number of records in which it is stored.
+    parts: usize,
     /// The place of each metric. An alias that the birth gives to two metrics has none.
     by_alias: HashMap<u64, Option<usize>>,
     by_name: HashMap<String, usize>,
@@ -43,9 +50,11 @@ pub struct Birth {
 struct Stored {
     name: String,
     arrival_ms: i64,
-    /// The name, alias and type of each metric.
-    metrics: Vec<(String, Option<u64>, Option<Datatype>)>,
+    metrics: Vec<StoredMetric>,
 }
+
+/// The name, alias and type of a metric.
+type StoredMetric = (String, Option<u64>, Option<Datatype>);
 
 impl Births {
     /// Takes in a birth, or forgets the previous one if there is no `payload`.
@@ -59,36 +68,55 @@ impl Births {
         let ends =
             |other: &&String| **other == name || address.is_of_node() && other.starts_with(&name);
         let ended = self.all.range(name.clone()..).map(|(name, _)| name);
-        let mut changes = Changes::from_iter(ended.take_while(ends).map(|it| (it.clone(), None)));
-        for (name, _) in &changes {
-            self.bytes -= self.all.remove(name).map_or(0, |it| it.bytes());
+        let mut changes = Changes::new();
+        for name in Vec::from_iter(ended.take_while(ends).cloned()) {
+            if let Some(birth) = self.all.remove(&name) {
+                self.bytes -= birth.bytes();
+                changes.extend(birth.removals());
+            }
         }
         let Some(payload) = payload else {
             return changes;
         };
         let named = |it: &Metric| Some((it.name()?.to_owned(), it.alias, it.datatype()));
+        let fits = |it: &StoredMetric| stored_bytes(it) <= PART_BYTES_MAX;
         let stored = Stored {
-            name: name.clone(),
+            name,
             arrival_ms,
-            metrics: payload.metrics.iter().filter_map(named).collect(),
+            metrics: payload
+                .metrics
+                .iter()
+                .filter_map(named)
+                .filter(fits)
+                .collect(),
         };
-        let encoded = postcard::to_vec(&stored).ok();
-        let encoded = encoded.filter(|it| it.len() <= STORED_BYTES_MAX);
-        if encoded.is_some() && self.insert(stored, now_ms) {
-            changes.push((name, encoded));
+        let parts = stored.encode();
+        if self.insert(Birth::new(stored, now_ms, parts.len())) {
+            changes.extend(parts);
         }
         changes
     }
 
-    /// Loads a stored birth. Its earlier versions must not be passed.
-    pub fn restore(&mut self, encoded: &[u8], stored_ms: i64) {
-        if let Ok(stored) = postcard::from_bytes(encoded) {
-            self.insert(stored, stored_ms);
+    /// Loads the last version of each stored part, with the time at which it was stored.
+    pub fn restore(&mut self, parts: impl IntoIterator<Item = (Vec<u8>, i64)>) {
+        let decode = |(encoded, stored_ms): (Vec<u8>, i64)| {
+            let part: Stored = postcard::from_bytes(&encoded).ok()?;
+            Some((part.name.clone(), (part, stored_ms)))
+        };
+        let mut parts = BTreeMap::from_iter(parts.into_iter().filter_map(decode));
+        while let Some((name, (mut stored, stored_ms))) = parts.pop_first() {
+            let mut count = 1;
+            while let Some((part, _)) = parts.remove(&part_name(&name, count)) {
+                count += 1;
+                if part.arrival_ms == stored.arrival_ms {
+                    stored.metrics.extend(part.metrics);
+                }
+            }
+            self.insert(Birth::new(stored, stored_ms, count));
         }
     }
 
-    fn insert(&mut self, stored: Stored, stored_ms: i64) -> bool {
-        let birth = Birth::new(stored, stored_ms);
+    fn insert(&mut self, birth: Birth) -> bool {
         let fits = self.bytes + birth.bytes() <= BYTES_MAX;
         if fits {
             self.bytes += birth.bytes();
@@ -98,8 +126,8 @@ impl Births {
     }
 
     pub fn forget_all(&mut self) -> Changes {
-        let names = std::mem::take(self).all.into_keys();
-        names.map(|name| (name, None)).collect()
+        let all = std::mem::take(self).all;
+        all.values().flat_map(Birth::removals).collect()
     }
 
     pub fn get(&self, address: &Address<'_>) -> Option<&Birth> {
@@ -119,12 +147,46 @@ impl Births {
             return Changes::new();
         };
         birth.stored_ms = now_ms;
-        vec![(address.name(), postcard::to_vec(&birth.stored).ok())]
+        let parts = birth.stored.encode();
+        birth.parts = birth.parts.max(parts.len());
+        parts
+    }
+}
+
+fn part_name(birth: &str, number: usize) -> String {
+    match number {
+        0 => birth.to_owned(),
+        _ => format!("{birth}/{number}"),
+    }
+}
+
+fn stored_bytes(metric: &StoredMetric) -> usize {
+    STORED_METRIC_BYTES + metric.0.len()
+}
+
+impl Stored {
+    /// The parts to store, each of which has the form of a birth.
+    fn encode(&self) -> Changes {
+        let (mut parts, mut rest) = (Changes::new(), &self.metrics[..]);
+        while parts.is_empty() || !rest.is_empty() {
+            let mut bytes = 0;
+            let fits = |metric: &&StoredMetric| {
+                let is_first = bytes == 0;
+                bytes += stored_bytes(metric);
+                is_first || bytes <= PART_BYTES_MAX
+            };
+            let (metrics, later) = rest.split_at(rest.iter().take_while(fits).count());
+            let name = part_name(&self.name, parts.len());
+            let encoded = postcard::to_vec(&(&name, self.arrival_ms, metrics)).ok();
+            parts.push((name, encoded));
+            rest = later;
+        }
+        parts
     }
 }
 
 impl Birth {
-    fn new(stored: Stored, stored_ms: i64) -> Birth {
+    fn new(stored: Stored, stored_ms: i64, parts: usize) -> Birth {
         let (mut by_alias, mut by_name) = (HashMap::new(), HashMap::new());
         for (at, (name, alias, _)) in stored.metrics.iter().enumerate() {
             let at = *by_name.entry(name.clone()).or_insert(at);
@@ -136,9 +198,14 @@ impl Birth {
         Birth {
             stored,
             stored_ms,
+            parts,
             by_alias,
             by_name,
         }
+    }
+
+    fn removals(&self) -> impl Iterator<Item = (String, Option<Vec<u8>>)> {
+        (0..self.parts).map(|number| (part_name(&self.stored.name, number), None))
     }
 
     fn bytes(&self) -> usize {

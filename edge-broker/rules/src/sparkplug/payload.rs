@@ -10,12 +10,14 @@ use prost::{Message, Oneof};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use super::quality::Quality;
+
 /// The births of large devices exceed the limit for JSON.
 const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 const METRICS_MAX: usize = 10_000;
 
 /// The `uuid` of a payload whose body is another one, compressed.
-const COMPRESSED: &str = "SPBV1.0_COMPRESSED";
+const COMPRESSED: &[u8] = b"SPBV1.0_COMPRESSED";
 
 /// The names of the scalar types, whose numbers begin with 1.
 const SCALARS: [&str; 15] = [
@@ -38,16 +40,17 @@ pub(super) struct Envelope {
     pub metrics: Vec<Bytes>,
     #[prost(uint64, optional, tag = "3")]
     pub seq: Option<u64>,
-    #[prost(string, tag = "4")]
-    pub uuid: String,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub uuid: Bytes,
     #[prost(bytes = "bytes", tag = "5")]
     pub body: Bytes,
 }
 
 #[derive(Message)]
 pub(super) struct Metric {
-    #[prost(string, tag = "1")]
-    pub name: String,
+    /// In a [`Payload`], this is UTF-8, whatever was sent.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: Bytes,
     #[prost(uint64, optional, tag = "2")]
     pub alias: Option<u64>,
     #[prost(uint64, optional, tag = "3")]
@@ -58,6 +61,9 @@ pub(super) struct Metric {
     pub is_historical: bool,
     #[prost(bool, tag = "7")]
     pub is_null: bool,
+    /// They stay encoded, so that a damaged one does not cost the metric.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub properties: Bytes,
     #[prost(oneof = "Content", tags = "10, 11, 12, 13, 14, 15, 16, 17, 18")]
     pub content: Option<Content>,
 }
@@ -103,11 +109,11 @@ impl Payload {
         if envelope.uuid == COMPRESSED {
             envelope = Envelope::within_limits(&envelope.unpack()?)?;
         }
-        let metrics = envelope.metrics.into_iter().map(Metric::decode);
+        let metrics = envelope.metrics.into_iter().map(Metric::with_readable_name);
         Some(Payload {
             timestamp: envelope.timestamp,
             seq: envelope.seq,
-            metrics: metrics.collect::<Result<_, _>>().ok()?,
+            metrics: metrics.collect::<Option<_>>()?,
         })
     }
 }
@@ -143,8 +149,23 @@ impl Datatype {
 }
 
 impl Metric {
+    /// A name that is not UTF-8 is read as Latin-1, which keeps all such names apart.
+    fn with_readable_name(encoded: Bytes) -> Option<Metric> {
+        let mut metric = Metric::decode(encoded).ok()?;
+        if str::from_utf8(&metric.name).is_err() {
+            metric.name = String::from_iter(metric.name.iter().copied().map(char::from)).into();
+        }
+        Some(metric)
+    }
+
     pub(super) fn name(&self) -> Option<&str> {
-        Some(&self.name[..]).filter(|name| !name.is_empty())
+        str::from_utf8(&self.name)
+            .ok()
+            .filter(|name| !name.is_empty())
+    }
+
+    pub(super) fn quality(&self) -> Option<Quality> {
+        Quality::within(&self.properties)
     }
 
     pub(super) fn datatype(&self) -> Option<Datatype> {

@@ -8,6 +8,7 @@ use kafka_wire::Bytes;
 use prost::Message;
 
 use super::payload::{Content, Envelope};
+use super::quality::{Properties, Property};
 use super::*;
 
 const BIRTH: &[u8] = b"spBv1.0/plant/NBIRTH/line1";
@@ -26,7 +27,7 @@ fn encoded(metrics: impl IntoIterator<Item = Metric>) -> Vec<u8> {
 
 fn metric(name: &str, alias: u64, datatype: u32, content: Option<Content>) -> Metric {
     Metric {
-        name: name.into(),
+        name: name.to_owned().into(),
         alias: Some(alias),
         datatype,
         is_null: content.is_none(),
@@ -132,7 +133,7 @@ fn a_birth_that_cannot_be_read_ends_the_one_before_it() {
     let stored = born(&mut births, &encoded([metric("m", 1, 3, None)])).remove(0);
     assert_eq!(born(&mut births, b"\x12\x7f"), [(stored.0, None)]);
     assert_eq!(read(&births, metric("", 1, 0, None)).1.unknown, 1);
-    births.restore(&stored.1.unwrap(), 0);
+    births.restore([(stored.1.unwrap(), 0)]);
     assert_eq!(read(&births, metric("", 1, 0, None)).0[0]["name"], "m");
 }
 
@@ -181,5 +182,69 @@ fn a_compressed_payload_is_unpacked_up_to_the_limit() {
     for algorithm in [None, Some("DEFLATE"), Some("gzip")] {
         assert_eq!(length_read(algorithm, 1000), Some(1000));
         assert_eq!(length_read(algorithm, 1 << 20), None);
+    }
+}
+
+#[test]
+fn a_bad_or_stale_metric_has_its_quality_and_no_value() {
+    let good = [192, 216, 320, 2, 200, 203, 64, 1_073_742_084];
+    let bad = [
+        0,
+        500,
+        24,
+        68,
+        404,
+        1_073_742_081,
+        -2_147_483_132,
+        -1_073_741_056,
+    ];
+    for code in good.into_iter().chain(bad) {
+        let values = [None, Some(i32::cast_unsigned(code))].map(|int| Property { int, long: None });
+        let properties = Properties {
+            keys: vec!["engUnit".into(), "Quality".into()],
+            values: values.into(),
+        };
+        let mut reading = metric("m", 1, 3, Some(Content::Int(0)));
+        reading.properties = properties.encode_to_vec().into();
+        let (metrics, _) = read(&Births::default(), reading);
+        assert_eq!(metrics[0]["quality"], code);
+        assert_eq!(metrics[0]["value"].is_null(), bad.contains(&code), "{code}");
+    }
+    let mut damaged = metric("m", 1, 3, Some(Content::Int(5)));
+    damaged.properties = Bytes::from_static(b"\x0a\x7f");
+    assert_eq!(read(&Births::default(), damaged).0[0]["value"], 5);
+}
+
+#[test]
+fn names_in_latin_1_stay_apart_and_cost_no_other_metric() {
+    let names: [&[u8]; 3] = [b"T\xfcr", b"T\xf6r", "Süd".as_bytes()];
+    let named = (0..).zip(names).map(|(alias, name)| Metric {
+        name: Bytes::from_static(name),
+        ..metric("", alias, 3, None)
+    });
+    let mut births = Births::default();
+    born(&mut births, &encoded(named));
+    for (alias, name) in (0..).zip(["Tür", "Tör", "Süd"]) {
+        assert_eq!(read(&births, metric("", alias, 0, None)).0[0]["name"], name);
+    }
+}
+
+#[test]
+fn a_birth_of_the_largest_size_is_stored_in_parts_and_removed_whole() {
+    let name = |alias: u64| format!("{alias:x>90}");
+    let payload = encoded((0..10_000).map(|alias| metric(&name(alias), alias, 3, None)));
+    let mut births = Births::default();
+    let parts = born(&mut births, &payload);
+    let stored = parts.iter().rev().map(|(_, it)| (it.clone().unwrap(), 0));
+    assert!(stored.clone().all(|(it, _)| it.len() < 800 << 10));
+    let mut restored = Births::default();
+    restored.restore(stored);
+    for births in [&mut births, &mut restored] {
+        for alias in [0, 9999] {
+            let (metrics, _) = read(births, metric("", alias, 0, None));
+            assert_eq!(metrics[0]["name"], name(alias));
+        }
+        let removals = parts.iter().map(|(name, _)| (name.clone(), None));
+        assert_eq!(born(births, b"\x12\x7f"), Vec::from_iter(removals));
     }
 }
