@@ -88,11 +88,18 @@ impl Review {
 
     /// Says why times or Sparkplug metrics were not used.
     fn add_unused_values(&mut self, counts: &Counts) {
+        if counts.faults.has_early_time {
+            self.warnings.push(
+                "hour or weekday gave NULL for a time before the year 2000: if that is in seconds, \
+                 multiply it by 1000"
+                    .to_owned(),
+            );
+        }
         for (count, why) in [
             (
                 counts.time_unreadable,
-                "was NULL or no time: it needs milliseconds since 1970, or a text with an offset \
-                 such as 2026-11-21T09:12:03+01:00",
+                "was NULL or no time: it needs milliseconds since 1970, or a text such as \
+                 2026-11-21T09:12:03+01:00",
             ),
             (
                 counts.time_too_early,

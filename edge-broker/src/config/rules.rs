@@ -59,7 +59,10 @@ impl Config {
     }
 
     pub(super) fn time_zone_problem(&self, locator: &KeyLocator<'_>) -> Option<Problem> {
-        let name = Some(&self.site.time_zone).filter(|name| !name.is_empty())?;
+        let name = &self.site.time_zone;
+        if name.is_empty() && !self.rules.iter().any(RuleConfig::needs_time_zone) {
+            return None;
+        }
         let reason = Zone::of_setting(name).err()?;
         Some(locator.problem("site.time_zone", format!("site.time_zone {reason}")))
     }

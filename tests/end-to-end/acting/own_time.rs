@@ -1,10 +1,11 @@
 //! The key `timestamp`, and the time zone.
 
 use serde_json::{Value, json};
+use test_support::bridged::retained;
 use test_support::clock::wall_ms;
 use test_support::gateway::{Gateway, Setup, program};
 use test_support::history::Asker;
-use test_support::mqtt::SOON;
+use test_support::mqtt::{Hello, Packet, SOON};
 use test_support::{assert_contains, assert_contains_all, needs_uptime, scratch, wait_until};
 
 use super::{Machine, feed, rule, send};
@@ -184,4 +185,60 @@ fn the_zone_is_that_of_the_machine_until_a_reload_names_another() {
         &String::from_utf8_lossy(&out.stderr),
         "site.time_zone is \"Berlin\"",
     );
+}
+
+#[test]
+fn a_time_without_an_offset_is_in_the_zone_and_seconds_have_no_hour() {
+    let config = "[site]\ntime_zone = 'Asia/Tokyo'\n\
+                  [[rule]]\nname = 'times'\nto = 'times'\ntimestamp = 'payload.Time'\n\
+                  select = 'timestamp AS t'\n\
+                  [[rule]]\nname = 'hours'\nto = 'hours'\nselect = 'hour(payload.s) AS h'";
+    let gateway = Setup::fresh().config(config).start();
+    feed(
+        &gateway,
+        &[r#"a {"Time":"2023-11-15T21:00:00","s":1700049600}"#],
+    );
+    assert_eq!(gateway.values("times"), [r#"{"t":1700049600000}"#]);
+    assert_eq!(gateway.values("hours"), [r#"{"h":null}"#]);
+    assert_contains(&gateway.command("rule list"), "hour or weekday gave NULL");
+}
+
+#[test]
+fn a_zone_of_the_machine_that_cannot_be_used_is_refused_if_a_rule_needs_it() {
+    let folder = scratch();
+    let file = folder.path().join("rules.toml");
+    let check = |select: &str| {
+        let rule = format!("[[rule]]\nname = 'r'\nto = 'out'\nselect = '{select} AS v'\n");
+        std::fs::write(&file, rule).unwrap();
+        let mut command = program();
+        command.env("TZ", "Europe/Berlim").arg("check-config");
+        command.arg(&file).output().unwrap()
+    };
+    assert!(check("payload").status.success());
+    let refused = check("hour(payload)");
+    assert!(!refused.status.success());
+    let words = ["site.time_zone", "TZ is \"Europe/Berlim\"", "tzdata"];
+    assert_contains_all(&String::from_utf8_lossy(&refused.stderr), &words);
+}
+
+#[test]
+fn the_row_of_a_late_reading_is_marked_and_leaves_the_retained_row_alone() {
+    let keys =
+        "timestamp = 'payload[0]'\nwindow_s = 60\npayload = 'max(payload[1])'\nretain = true";
+    let gateway = Setup::fresh().config(&rule("r", "'peak'", keys)).start();
+    let mut display = gateway.subscriber(&Hello::v5("display"), "peak", 0);
+    let start_ms = (wall_ms() / MINUTE_MS - 60) * MINUTE_MS;
+    for (minute, value) in [(5, 95), (6, 50), (1, 21), (2, 22)] {
+        let time_ms = start_ms + minute * MINUTE_MS + 1;
+        send(&gateway, &[&format!("oven [{time_ms},{value}]")]);
+    }
+    for (minute, partial) in [(5, None), (1, Some("late"))] {
+        let Packet::Publish { properties, .. } = display.wait(Packet::is_publish) else {
+            unreachable!();
+        };
+        let time = (start_ms + minute * MINUTE_MS).to_string();
+        assert_eq!(properties.user("edge-timestamp"), Some(&time[..]));
+        assert_eq!(properties.user("edge-partial"), partial);
+    }
+    assert_eq!(retained(gateway.mqtt(), "peak"), ["peak 95 (retained)"]);
 }

@@ -21,7 +21,7 @@ impl RuleConfig {
     fn compile_expanded(&self, site: &str, zone: &Zone) -> Result<Rule, Problem> {
         self.check_publishing()?;
         let mut binder = Binder::new(site, &zone.offsets);
-        let mut shape = self.shape(&mut binder)?;
+        let mut shape = self.shape(&mut binder, zone)?;
         let (select, reduction) = if self.is_alarm() {
             let (select, reduction) = self.alarm_output(&mut binder)?;
             (Some(select), reduction)
@@ -58,7 +58,7 @@ impl RuleConfig {
         }
     }
 
-    fn shape(&self, binder: &mut Binder) -> Result<Shape, Problem> {
+    fn shape(&self, binder: &mut Binder, zone: &Zone) -> Result<Shape, Problem> {
         let each = expression("each", &self.each, binder)?;
         let is_foreign = binder.needs.fields.uses_item() || !binder.needs.latest.is_empty();
         if is_foreign || matches!(each, Some(Expr::Literal(_) | Expr::Column(_))) {
@@ -95,6 +95,7 @@ impl RuleConfig {
             key: expression("key", &self.key, binder)?,
             mqtt_topic,
             timestamp: expression("timestamp", &self.timestamp, binder)?,
+            zone: zone.offsets.clone(),
         })
     }
 

@@ -4,14 +4,20 @@ use jiff::civil::Time;
 use jiff::tz::TimeZone;
 
 use super::{Problem, RuleConfig, is_set, wrong};
-use crate::engine::Periods;
+use crate::engine::{Periods, Rule};
 
 const DAY_S: u64 = 86_400;
 
 impl RuleConfig {
     /// Whether the rule's output depends on the site's time zone.
     pub fn needs_time_zone(&self) -> bool {
-        is_set(&self.window_from) || self.compile().is_ok_and(|it| it.needs.has_local_time)
+        // The times of Sparkplug are numbers.
+        let is_number = self.decodes_sparkplug() && self.timestamp.ends_with(".timestamp");
+        let needs_zone = |rule: Rule| {
+            let timestamp = rule.shape.timestamp.filter(|_| !is_number);
+            rule.needs.has_local_time || timestamp.is_some_and(|it| it.may_be_local_time())
+        };
+        is_set(&self.window_from) || self.compile().is_ok_and(needs_zone)
     }
 
     /// The periods of the rule's windows, if it has any.

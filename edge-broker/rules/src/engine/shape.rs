@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use jiff::tz::TimeZone;
 use routes::Implausible;
 use serde_json::Value as Json;
 
@@ -28,6 +29,8 @@ pub struct Shape {
     pub key: Option<Expr>,
     pub mqtt_topic: Option<Expr>,
     pub timestamp: Option<Expr>,
+    /// The zone of a `timestamp` that has no offset.
+    pub zone: TimeZone,
 }
 
 /// Why a rule does not use the value of its `timestamp`.
@@ -47,7 +50,8 @@ impl Shape {
         let Some(timestamp) = &self.timestamp else {
             return Ok(row.own_time_ms);
         };
-        let time_ms = timestamp.value(&row.without_faults()).time_ms();
+        let value = timestamp.value(&row.without_faults());
+        let time_ms = value.time_ms(&self.zone, row.timestamp_ms);
         match time_ms.ok_or(TimeFault::Unreadable)? {
             // That is the arrival, which may yet be corrected.
             time_ms if time_ms == row.timestamp_ms && row.own_time_ms.is_none() => Ok(None),

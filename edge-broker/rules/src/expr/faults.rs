@@ -15,12 +15,15 @@ const UNNAMED: u64 = 1 << 63;
 pub struct Faults {
     pub missing: u64,
     pub mistyped: u64,
+    /// Whether `hour` or `weekday` got a time before the year 2000.
+    pub has_early_time: bool,
 }
 
 impl BitOrAssign for Faults {
     fn bitor_assign(&mut self, more: Faults) {
         self.missing |= more.missing;
         self.mistyped |= more.mistyped;
+        self.has_early_time |= more.has_early_time;
     }
 }
 

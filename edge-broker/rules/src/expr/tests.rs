@@ -347,3 +347,37 @@ fn a_condition_is_never_true_outside_its_required_topics() {
         assert_eq!(found.as_deref().unwrap_or("any"), expected, "{text}");
     }
 }
+
+#[test]
+fn a_time_without_an_offset_is_local_and_the_nearer_one_in_a_repeated_hour() {
+    let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+    let ms = |time: &str| time.parse::<jiff::Timestamp>().unwrap().as_millisecond();
+    for (text, arrival, expected) in [
+        ("2026-11-21T09:12:03", "11-21T08:13Z", "11-21T08:12:03Z"),
+        ("2026-07-01 09:12:03.5", "07-01T07:13Z", "07-01T07:12:03.5Z"),
+        ("2026-07-01T09:12:03Z", "07-01T07:13Z", "07-01T09:12:03Z"),
+        ("2026-10-25T02:30:00", "10-25T00:31Z", "10-25T00:30Z"),
+        ("2026-10-25T02:30:00", "10-25T01:31Z", "10-25T01:30Z"),
+    ] {
+        let [arrival_ms, expected_ms] = [arrival, expected].map(|it| ms(&format!("2026-{it}")));
+        let time_ms = Value::Text(text.into()).time_ms(&berlin, arrival_ms);
+        assert_eq!(time_ms, Some(expected_ms), "{text}");
+    }
+    assert_eq!(Value::Text("2026-11-21".into()).time_ms(&berlin, 0), None);
+}
+
+#[test]
+fn seconds_since_1970_have_no_hour_and_no_weekday() {
+    for text in [
+        "hour(1795252323)",
+        "weekday(1795252323.5)",
+        "hour('1970-01-01T00:00:12')",
+    ] {
+        let row = Row {
+            faults: Some(&Cell::default()),
+            ..Row::default()
+        };
+        assert!(condition(text).unwrap().value(&row).is_null(), "{text}");
+        assert!(row.noted().has_early_time && row.noted().mistyped == 0);
+    }
+}
