@@ -16,7 +16,8 @@ use std::process::Command;
 const ARROWS: &[(&str, &str)] = &[
     ("firmware-client", ""),
     ("kafka-wire", ""),
-    ("fuzz", "base door kafka-wire"),
+    ("payload", ""),
+    ("fuzz", "base door kafka-wire payload"),
     ("heap", ""),
     ("settings", ""),
     ("alarm-codes", ""),
@@ -43,16 +44,16 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "rules",
-        "base door edge-site history kafka-wire routes settings uplink",
+        "base door edge-site history kafka-wire payload routes settings uplink",
     ),
     (
         "sinks",
-        "alarm-codes base durable edge-site host kafka-wire routes settings uplink",
+        "alarm-codes base durable edge-site host kafka-wire payload routes settings uplink",
     ),
     ("host", "base door edge-site settings"),
     (
         "history",
-        "base door edge-log edge-site host kafka-wire routes",
+        "base door edge-log edge-site host kafka-wire payload routes",
     ),
     ("users", "base door edge-site"),
     (
@@ -72,7 +73,8 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "admin",
         "alarm-codes backup base bridge cloud-sync device-door door edge-site history host \
-         kafka-door kafka-wire membership mqtt-door routes rules settings sinks uplink users",
+         kafka-door kafka-wire membership mqtt-door payload routes rules settings sinks uplink \
+         users",
     ),
     (
         "doctor",
@@ -144,6 +146,7 @@ const CORES: &[&str] = &[
     "cloud-sync/src/referee/value",
     "cloud-sync/src/verify/compare",
     "edge-broker/kafka-wire/src",
+    "edge-broker/payload/src",
     "edge-broker/routes/src",
     "edge-broker/rules/src/config",
     "edge-broker/rules/src/engine",

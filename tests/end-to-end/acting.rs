@@ -230,7 +230,10 @@ fn an_output_that_is_skipped_leaves_the_deadband_alone() {
     );
     feed(&gateway, &[&line("b"), &format!("second/{}", line("c"))]);
     assert_eq!(stored(&gateway, "out/"), ["b 2"]);
-    await_note(&gateway, "6 messages skipped");
+    await_note(&gateway, "1 message skipped: more keys than keys_max");
+    let causes =
+        serde_json::json!({ "forbidden_topic": 3, "no_topic": 1, "no_payload": 1, "keys_max": 1 });
+    assert_eq!(gateway.json("rule list")[0]["skipped_by"], causes);
 }
 
 #[test]

@@ -66,6 +66,7 @@ mod restarts;
 mod returning;
 mod rights;
 mod rollback;
+mod rule_causes;
 mod rule_payloads;
 mod rules;
 mod service;

@@ -185,7 +185,7 @@ fn a_list_becomes_one_message_for_each_element_up_to_its_limits() {
         &tried,
         &[
             first,
-            "too long a list",
+            "a list of more than 10,000 elements",
             "1 message skipped",
             "payload.values",
         ],

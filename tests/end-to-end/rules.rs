@@ -89,10 +89,10 @@ fn nothing_that_select_or_where_keeps_local_leaves_with_a_message_that_a_rule_ca
     assert_eq!(gateway.values("thinned"), input.map(|it| it.1));
     assert_eq!(gateway.values("raw"), input.map(|it| it.1));
     let causes = [
-        "chosen: 1 message skipped: not JSON",
+        "chosen: 1 message skipped: NaN or infinity",
         "chosen: 1 message skipped: without the fields",
         "chosen: 1 message skipped: more keys than keys_max",
-        "filtered: 1 message skipped: not JSON",
+        "filtered: 1 message skipped: NaN or infinity",
     ];
     assert_contains_all(&gateway.command("rule list"), &causes);
     let metric = "edge_rule_skipped_records_total{rule=\"chosen\"} 3";

@@ -12,6 +12,7 @@ mod influx;
 mod lake;
 mod once;
 mod ordinary;
+mod payloads;
 mod rules;
 mod tiered;
 mod webhook;

@@ -1,6 +1,6 @@
 // The payload of the message that is open, which can be copied and downloaded whole.
 
-import { Refusal, askBytes, shared } from './api.js'
+import { Refusal, ask, askBytes, shared } from './api.js'
 import { h } from './dom.js'
 import { bytes } from './format.js'
 import { act, badge, button, problem } from './parts.js'
@@ -41,6 +41,9 @@ export class OpenedPayload {
 	whole = null
 	/** @type {HTMLCanvasElement | null} */
 	picture = null
+	/** @type {Outline | null} */
+	outline = null
+	isLoading = true
 	/** @type {Refusal | null} */
 	refusal = null
 	/** The payload is described once, because a large one would block the page at each poll. @type {Child} */
@@ -57,11 +60,23 @@ export class OpenedPayload {
 		this.shown = begins ?? ''
 		this.length = length
 		if (typeof begins === 'string' && size(begins) === length) this.whole = new TextEncoder().encode(begins)
-		this.ready = length && !this.whole ? this.load().then(shared.draw) : null
+		this.ready = length ? this.load() : null
 	}
 
 	async load() {
 		const request = { ...this.request, decoded: Boolean(this.options.encodedBytes) }
+		if (!this.whole) await this.loadWhole(request)
+		if (this.whole && !this.picture) {
+			const outline = await ask('messages/outline', request).catch(Refusal.of)
+			if (outline instanceof Refusal) this.refusal = outline
+			else this.outline = outline
+		}
+		this.isLoading = false
+		shared.draw()
+	}
+
+	/** @param {object} request */
+	async loadWhole(request) {
 		const whole = await askBytes('messages/payload', request).catch(Refusal.of)
 		if (whole instanceof Refusal) return void (this.refusal = whole)
 		if (pictureKind(decode(whole, 8))) this.picture = await paint(new Blob([whole])).catch(() => null)
@@ -96,9 +111,9 @@ export class OpenedPayload {
 		const { whole, picture, shown, length, refusal } = this
 		const { encodedBytes } = this.options
 		if (!length) return null
-		if (!whole && !refusal) return h('p.note', { role: 'status' }, `Loading ${bytes(length)}…`)
+		if (this.isLoading) return h('p.note', { role: 'status' }, `Loading ${bytes(length)}…`)
 		this.content ??= picture ?? [
-			payload(shown, this.options),
+			payload(this, this.options),
 			size(shown) < length && h('p.cut', badge('idle', `Cut after ${bytes(size(shown))} of ${bytes(length)}`))
 		]
 		return [

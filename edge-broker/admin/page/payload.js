@@ -1,13 +1,8 @@
-// Shows a payload: JSON folded, other text as it is, and anything else in hexadecimal.
-//
-// JSON is shown from its own tokens. Parsed, 127.0 would become 127, and large ids would be rounded.
+// Shows a payload: its fields folded, other text as it is, and anything else in hexadecimal. The gateway finds the fields.
 
 import { h } from './dom.js'
 import { bytes } from './format.js'
 
-const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]]|[^\s,:{}[\]"]+/g
-const TOKENS_MAX = 4000
-const DEPTH_MAX = 24
 /** A longer text is not marked as a whole when it changes. */
 const MARKED_LETTERS_MAX = 200
 const ENDS = new Map([
@@ -36,60 +31,48 @@ export function preview(blob, whole, skipped = 0) {
 	return [typeof blob !== 'string' && h('span.muted', 'hex '), skipped > 0 && '…', oneLine(blob), skipped + size(blob) < whole && '…']
 }
 
-/** The structure of a payload, unless it is no JSON or too large for that. @param {Bytes} blob */
-function parse(blob) {
-	if (typeof blob !== 'string') return null
-	try {
-		JSON.parse(blob)
-		const tokens = blob.match(TOKENS) ?? []
-		return tokens.length <= TOKENS_MAX ? take(tokens.reverse(), []) : null
-	} catch {
-		// It is no JSON, or nested too deeply.
-		return null
-	}
+/** The JSON pointer of a field within the one at `outer`. @param {string} outer @param {Field} field */
+const pointerOf = (outer, { name }) => (name === undefined ? outer : `${outer}/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`)
+
+/** @param {Field} field @returns {[pointer: string, token: string][]} */
+function leaves(field, outer = '') {
+	const pointer = pointerOf(outer, field)
+	return field.children?.flatMap(child => leaves(child, pointer)) ?? [[pointer, field.token]]
 }
 
-/** Takes one value from the end of `tokens`. @param {string[]} tokens @param {string[]} path @returns {Field} */
-function take(tokens, path) {
-	if (path.length > DEPTH_MAX) throw new RangeError()
-	const pointer = path.map(step => `/${step.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('')
-	const field = { name: path.at(-1), pointer, token: tokens.pop() ?? '' }
-	const end = ENDS.get(field.token)
-	if (!end) return field
-	const children = []
-	while (tokens.at(-1) !== end) {
-		/** @type {string} */
-		const name = end === '}' ? JSON.parse(tokens.pop() ?? '') : String(children.length)
-		children.push(take(tokens, [...path, name]))
-	}
-	tokens.pop()
-	return { ...field, children }
+/** @param {Content} content @param {PayloadOptions} options */
+export function payload({ shown, outline }, options) {
+	if (!outline?.root) return plain(shown, options.before?.shown)
+	return [outline.partial && plain(shown, undefined), folded(outline.root, options)]
 }
 
-/** @param {Field | null} field @returns {[pointer: string, token: string][]} */
-const leaves = field => (field ? (field.children?.flatMap(leaves) ?? [[field.pointer, field.token]]) : [])
-
-/** @param {Bytes} blob @param {PayloadOptions} options */
-export function payload(blob, { chart, isUnfolded, before, encodedBytes }) {
+/** @param {Bytes} blob @param {Bytes | undefined} before */
+function plain(blob, before) {
 	if (typeof blob !== 'string') return h('pre.payload', { tabindex: 0 }, dump(blob.hex))
-	const root = parse(blob)
 	const isMarked = before !== undefined && before !== blob && blob.length <= MARKED_LETTERS_MAX
-	if (!root) return h('pre.payload', { tabindex: 0 }, isMarked ? h('mark', blob) : blob)
-	const earlier = before === undefined ? null : new Map(leaves(parse(before)))
+	return h('pre.payload', { tabindex: 0 }, isMarked ? h('mark', blob) : blob)
+}
 
-	/** @param {Field} field @returns {Child} */
-	function show({ name, pointer, token, children }) {
+/** @param {Field} root @param {PayloadOptions} options */
+function folded(root, { chart, isUnfolded, before, encodedBytes }) {
+	const earlier = before && new Map(before.outline?.root ? leaves(before.outline.root) : [])
+
+	/** @param {Field} field @param {string} outer @returns {Child} */
+	function show(field, outer) {
+		const { name, token, number, children } = field
+		const pointer = pointerOf(outer, field)
 		const label = name !== undefined && h('span.muted', `${name}: `)
 		if (children) {
 			const summary = h('summary', label, `${token} ${children.length} ${ENDS.get(token)}`)
-			return h('details', { key: pointer, open: isUnfolded || !pointer }, summary, children.map(show))
+			const within = children.map(child => show(child, pointer))
+			return h('details', { key: pointer, open: isUnfolded || !pointer }, summary, within)
 		}
 		const text = earlier && earlier.get(pointer) !== token ? h('mark', token) : token
 		const props = { type: 'button', title: 'Show as a chart', onclick: () => chart?.(pointer) }
-		const hasChart = chart && !encodedBytes && /^[-\d]/.test(token)
+		const hasChart = chart && !encodedBytes && number !== undefined
 		return h('div', { key: pointer }, label, hasChart ? h('button.plot', props, text) : text)
 	}
-	return h('div.payload', show(root))
+	return h('div.payload', show(root, ''))
 }
 
 /** @param {string} hex */

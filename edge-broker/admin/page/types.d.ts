@@ -26,14 +26,20 @@ interface TableOptions<T> {
 type Receipt = { run: string | null; visit: number; made_ms: number }
 
 /** A value in JSON. Its token is `{` or `[` if it has children. */
-type Field = { name?: string; pointer: string; token: string; children?: Field[] }
+type Field = { name?: string; token: string; number?: number; children?: Field[] }
+
+/** With `partial`, the fields are only a part of the payload. */
+type Outline = { root: Field | null; partial: boolean }
+
+/** What the page has of a payload. */
+type Content = { shown: Bytes; outline: Outline | null }
 
 interface PayloadOptions {
   /** Is called for a number that the user chooses. */
   chart?: (pointer: string) => void
   isUnfolded?: boolean
   /** The values that differ from this payload are marked. */
-  before?: Bytes
+  before?: Content
   /** The size of the payload as it was sent, if it is shown decoded. */
   encodedBytes?: number | null
 }
@@ -350,6 +356,7 @@ type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
   'view/doctor': { examination: { lines: Check[] } | null }
   'messages/search': Found<Message>
   'messages/series': Found<Point> & { step_ms: number }
+  'messages/outline': Outline
   'messages/tree': Page<Branch> & { cut: boolean; fields_cut: boolean; unstored: string[] }
   'messages/last': { last: LastMessage | null; unstored: boolean }
   'act/retry': { topic: string }

@@ -49,7 +49,8 @@ export class Watch {
 		const { mqtt } = this
 		const charted = { topic: place.topic ?? '', mqtt, key: '', withheld: false, timestamp_ms }
 		const chart = (/** @type {string} */ pointer) => this.chart(charted, pointer)
-		const before = this.payload?.refusal ? this.payload.options.before : this.payload?.shown
+		const last = this.payload ?? undefined
+		const before = last?.refusal ? last.options.before : last && { shown: last.shown, outline: last.outline }
 		return new OpenedPayload(place, mqtt, value, value_bytes, { chart, isUnfolded: true, before, encodedBytes: encoded_bytes })
 	}
 

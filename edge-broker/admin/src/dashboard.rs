@@ -28,6 +28,7 @@ mod last;
 mod lists;
 mod login;
 mod messages;
+mod outline;
 mod secrets;
 mod tokens;
 mod tree;
@@ -394,6 +395,7 @@ impl Dashboard {
             match name.as_str() {
                 "search" => messages::search(&app, &visitor, parse(&body)?).await,
                 "series" => messages::series(&app, &visitor, parse(&body)?).await,
+                "outline" => messages::outline(&app, &visitor, &parse(&body)?).await,
                 "retained" => messages::retained(&app, &visitor, &parse(&body)?).await,
                 "last" => last::answer(&app, &visitor, parse(&body)?).await,
                 "tree" => tree::answer(&app, &visitor, parse(&body)?).await,

@@ -97,6 +97,24 @@ impl Answer {
         })
     }
 
+    /// For a question with `every`, reads all its messages, and returns how many had no number.
+    pub async fn summarise(&mut self) -> Option<u64> {
+        let (mut source, mut writer) = self.state.take_if(|it| it.1.intervals.is_some())?;
+        while matches!(&source, Source::Messages(reader) if !reader.is_done()) {
+            let step = move || {
+                if let Source::Messages(reader) = &mut source {
+                    let gaps = reader.step(&mut |found| writer.take(found));
+                    writer.note_gaps(gaps);
+                }
+                (source, writer)
+            };
+            (source, writer) = self.history.work(step).await;
+            self.held
+                .set(writer.intervals.as_ref().map_or(0, Intervals::bytes));
+        }
+        Some(self.state.insert((source, writer)).1.without_number)
+    }
+
     /// Returns the next chunk, which can be empty, or `None` after the last one.
     pub async fn next_chunk(&mut self) -> Result<Option<Vec<u8>>, Stopping> {
         let Some((source, writer)) = self.state.take() else {

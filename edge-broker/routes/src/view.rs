@@ -324,11 +324,6 @@ impl<'r> View<'r> {
         }
     }
 
-    /// Whether the record can be the last value of its MQTT topic.
-    pub fn can_be_last_value(&self) -> bool {
-        self.is_remembered()
-    }
-
     /// Whether the message was imported, or copied at a join, and so is older than its frame.
     pub fn is_backdated(&self) -> bool {
         self.kind == Kind::Copied || self.only_for().is_some() || self.is_history()

@@ -5,6 +5,7 @@
 //! if the key would exceed `keys_max`. A rule that publishes, has `select`, or needs the payload
 //! for `where` skips and counts such a record instead.
 
+mod causes;
 mod deadband;
 mod decoding;
 mod lists;
@@ -24,6 +25,8 @@ use edge_site::Now;
 use kafka_wire::Bytes;
 use routes::{Publisher, View};
 
+pub use self::causes::ByCause;
+use self::causes::Cause;
 use self::deadband::Deadband;
 pub use self::deadband::{Band, KeyHash};
 use self::lists::Lists;
@@ -31,7 +34,8 @@ use self::message::{Message, is_foreign, unread};
 use self::newest::Newest;
 pub use self::outlet::{Clock, Publishing, header, own_time_ms};
 use self::outlet::{Dating, Outlet};
-pub use self::parsing::parse_payload;
+use self::parsing::Parsed;
+pub use self::parsing::parse_last_value;
 pub use self::shape::Shape;
 use self::steps::Steps;
 pub use self::steps::{Counts, Step};
@@ -336,9 +340,11 @@ impl Engine {
         }
         let is_needed = (self.outlet.as_ref()).is_none_or(|it| it.settings.reads_payload);
         let payload = if self.shape.decodes_sparkplug {
-            self.decode(view, now.wall_ms, &mut step.counts)
+            let decoded = self.decode(view, now.wall_ms, &mut step.counts);
+            decoded.map(Parsed::from).ok_or(Cause::NotSparkplug)
         } else {
-            self.shape.payload(view.record.value.filter(|_| is_needed))
+            let bytes = view.record.value.filter(|_| is_needed);
+            self.shape.payload(bytes.unwrap_or_default(), &unread)
         };
         let message = Message {
             view,
@@ -357,7 +363,7 @@ impl Engine {
             steps: &mut self.steps,
             time_fault: None,
         };
-        message.run(&unread, payload.as_ref(), input)
+        message.run(&unread, payload.as_ref().map_err(|it| *it), input)
     }
 
     /// Counts messages that were not passed, because they had none of the rule's MQTT topics.

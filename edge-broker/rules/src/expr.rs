@@ -408,7 +408,10 @@ impl Function {
             }
             Function::BitAnd => Value::Number((bits(0)? & bits(1)?) as f64),
             Function::Like => Value::Bool(is_like(&text(0)?, &text(1)?)),
-            Function::Concat => owned(text(0)?.into_owned() + &text(1)?),
+            Function::Concat => {
+                let piece = |at: usize| arguments[at].typed(row, scalar_as_text);
+                owned(piece(0)?.into_owned() + &piece(1)?)
+            }
             Function::Lower => owned(text(0)?.to_lowercase()),
             Function::Upper => owned(text(0)?.to_uppercase()),
             Function::Length => Value::Number(text(0)?.chars().count() as f64),
@@ -427,6 +430,14 @@ impl Function {
 fn only_text(value: Value<'_>) -> Option<Cow<'_, str>> {
     value.text()?;
     value.into_text()
+}
+
+/// A number or a boolean is written as `CAST` writes it. An object or a list is a mistake.
+fn scalar_as_text(value: Value<'_>) -> Option<Cow<'_, str>> {
+    match value {
+        Value::Json(Json::Object(_) | Json::Array(_)) => None,
+        scalar => scalar.into_text(),
+    }
 }
 
 fn replace(text: &str, old: &str, new: &str) -> Option<String> {

@@ -33,7 +33,7 @@ pub use crate::{
     config::{
         Problem, RULES_MAX, RuleConfig, cursor_name, problems, rule_name, with_inherited_times,
     },
-    engine::Counts,
+    engine::{ByCause, Counts},
     review::Review,
     runner::{RuleState, Rules},
     sparkplug::sparkplug_as_json,

@@ -147,7 +147,7 @@ impl Trial {
             String::from_utf8_lossy(&bytes[..bytes.len().min(SAMPLE_BYTES_MAX)]).into_owned()
         };
         while let Some(step) = engine.poll_step(true) {
-            self.counts += step.counts;
+            self.counts += &step.counts;
             let wanted = samples.min(SAMPLES_MAX) - self.output.len();
             self.output
                 .extend(step.records.iter().take(wanted).map(|(_, record)| Sample {

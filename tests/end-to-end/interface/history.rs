@@ -51,6 +51,10 @@ pub fn observe() -> Facts {
             .find_map(|it| it.strip_prefix("content-type: "));
         let kind = kind.unwrap_or("without a body");
         facts.insert(format!("route GET {target}: {} {kind}", response.status));
+        let names = head.lines().filter_map(|it| Some(it.split_once(':')?.0));
+        for own in names.filter(|it| it.starts_with("edge-")) {
+            facts.insert(format!("route GET {target}: header {own}"));
+        }
         if let Some(name) = name {
             add_json(&mut facts, name, response.body.as_bytes());
         } else if target.ends_with("csv") {

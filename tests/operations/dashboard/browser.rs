@@ -128,7 +128,7 @@ fn the_table_of_rules_shows_what_passed_and_their_faults_and_warnings() {
         "|1|1|0|0|0|0|–|1|0",
         "fast|Its source mqtt is forwarded",
         "lost|Its source rwa does not exist",
-        "act|1 message skipped: not JSON",
+        "act|1 message skipped: the output's payload is NULL",
     ];
     test_support::assert_contains_all(rows.as_str().unwrap(), &expected);
 }

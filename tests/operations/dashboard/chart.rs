@@ -3,6 +3,7 @@
 use edge_site::{Compression, Record};
 use serde_json::json;
 use test_support::gateway::Gateway;
+use test_support::mqtt::Hello;
 use test_support::raw_kafka::topics::{batch_of, record};
 
 use super::{browser, link, operator};
@@ -49,4 +50,29 @@ fn a_chart_has_its_whole_range_with_the_peaks_or_says_what_it_lacks() {
         assert!(day.contains(&(end_ms - back * STEP_MS, value)), "{value}");
     }
     browser::run("chart.js", &json!(link(&gateway)));
+}
+
+#[test]
+fn a_value_has_a_chart_however_the_device_has_written_it() {
+    let gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v3("device"));
+    for (topic, payload) in [
+        (
+            "oven",
+            r#"{"t":09.5,"room":nan,"door":"OFF","mode":"bake"}"#,
+        ),
+        ("lamp", "ON"),
+        (
+            "node",
+            "air,room=a t=1.5\nair,room=b t=2i,mode=\"auto\"\nbad",
+        ),
+    ] {
+        device.publish_acked(topic, payload.as_bytes());
+    }
+    let expected = json!({
+        "oven": [["09.5", "9.5"], ["\"OFF\"", "0"]],
+        "lamp": [["ON", "1"]],
+        "node": [["1.5", "1.5"], ["2i", "2"]],
+    });
+    assert_eq!(browser::run("written.js", &json!(link(&gateway))), expected);
 }

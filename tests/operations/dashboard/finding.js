@@ -61,7 +61,7 @@ async function waitingLeavesOutWhatHasExpired(page) {
 async function rulesShowTheirReasonsAndWhatHasStopped(page) {
   await go(page, 'gateway/rules')
   await sees(page, '.rules tr', /^act.*Skipped \d/)
-  await sees(page, 'tr', /^act\d+ messages? skipped: not JSON/)
+  await sees(page, 'tr', /^act\d+ messages? skipped: the output's payload is NULL/)
   await sees(page, '.rules tr', /^old Stopped/)
   await press(page, 'act')
   await sees(page, '.details', /mqtt → topic.*Passed unfiltered/)

@@ -31,6 +31,7 @@ fn routes() -> Vec<(String, Value)> {
             "messages/payload",
             json!({ "topic": "mqtt", "partition": 0, "offset": 0 }),
         ),
+        ("messages/outline", json!({ "retained": "recipe" })),
         ("act/retry", json!({ "topic": "mqtt" })),
         ("act/seen", json!({})),
         (
@@ -198,6 +199,7 @@ fn payloads_are_those_that_the_user_would_get_as_a_client() {
     let all = operator(&gateway);
     for denied in [denied, json!({ "retained": "hall/pay" })] {
         assert_eq!(tab.ask("messages/payload", &denied).0, 404);
+        assert_eq!(tab.ask("messages/outline", &denied).0, 404);
         let whole = all.post("messages/payload", &denied, "");
         assert_eq!(whole.body, b"9000");
         assert_contains(&whole.head, "content-type: application/octet-stream");

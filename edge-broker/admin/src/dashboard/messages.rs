@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use door::rights::{Action, Resource};
 use edge_site::{LETTERS, LogPosition, OnDamage, Topic, TopicId, TopicPartition, Unpacked};
-use history::{Direction, Filter, Found, History, Pointer, Reader, go_on_if};
+use history::{Direction, Filter, Found, History, Reader, go_on_if};
 use hyper::StatusCode;
+use payload::Pointer;
 use routes::View;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -22,6 +23,7 @@ use serde_json::{Value, json};
 use self::peaks::{Peaks, Point};
 use super::excerpt::{Excerpt, decoded, truncated};
 use super::lists::PageRequest;
+use super::outline::Outline;
 use super::visitor::Visitor;
 use super::words::Words;
 use super::{ROWS_MAX, fields};
@@ -72,7 +74,7 @@ pub struct SearchRequest {
     pub withheld: bool,
 }
 
-/// The body of `api/messages/payload`.
+/// The body of `api/messages/payload` and `api/messages/outline`.
 #[derive(Deserialize)]
 pub struct PayloadRequest {
     #[serde(flatten)]
@@ -389,6 +391,15 @@ pub async fn payload(
         Some((topic, payload)) if request.decoded => Ok(decoded(&topic, &payload).into_owned()),
         Some((_, payload)) => Ok(payload),
     }
+}
+
+/// Returns the fields of a payload, under the same rights.
+pub async fn outline(
+    app: &App,
+    visitor: &Visitor,
+    request: &PayloadRequest,
+) -> Result<Value, Refused> {
+    Ok(json!(Outline::of(&payload(app, visitor, request).await?)))
 }
 
 async fn retained_payload(app: &App, visitor: &Visitor, topic: &str) -> Option<Vec<u8>> {

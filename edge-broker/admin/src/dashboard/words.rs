@@ -1,5 +1,7 @@
 //! Finds messages by the words that somebody types. This module does no I/O.
 
+use payload::{Form, Step, Visitor};
+
 use crate::http::Refused;
 
 const BYTES_MAX: usize = 256;
@@ -37,41 +39,50 @@ impl Words {
     /// of the first such name.
     pub fn find_field(&self, topic: &[u8], payload: &[u8]) -> Option<usize> {
         let topic = lower_case(topic);
-        let mut lacking = Vec::from_iter(self.0.iter().filter(|word| !topic.contains(*word)));
-        let mut first = None;
-        for (offset, name) in field_names(payload) {
-            let (name, count) = (lower_case(name), lacking.len());
-            lacking.retain(|word| !name.contains(*word));
-            if lacking.len() < count {
-                first.get_or_insert(offset);
-            }
-            if lacking.is_empty() {
-                return first;
+        let mut search = Search {
+            lacking: Vec::from_iter(self.0.iter().filter(|word| !topic.contains(*word))),
+            first: None,
+        };
+        let beginning = &payload[..payload.len().min(PAYLOAD_BYTES_MAX)];
+        if let Form::Lines(lines) = payload::walk(beginning, &mut search) {
+            for (name, ..) in lines.points().flatten().flat_map(|it| it.fields) {
+                search.take(&name, 0);
             }
         }
-        None
+        search.first.filter(|_| search.lacking.is_empty())
+    }
+}
+
+/// Looks for words in the names of a payload's fields, at any depth.
+struct Search<'w> {
+    lacking: Vec<&'w String>,
+    /// The offset of the first name that had one.
+    first: Option<usize>,
+}
+
+impl Search<'_> {
+    fn take(&mut self, name: &str, offset: usize) {
+        let count = self.lacking.len();
+        if count > 0 {
+            let name = name.to_lowercase();
+            self.lacking.retain(|word| !name.contains(*word));
+        }
+        if self.lacking.len() < count {
+            self.first.get_or_insert(offset);
+        }
+    }
+}
+
+impl Visitor for Search<'_> {
+    fn enter(&mut self, step: Step<'_>) {
+        if let Step::Name { name, offset } = step {
+            self.take(name, offset);
+        }
     }
 }
 
 fn lower_case(text: &[u8]) -> String {
     String::from_utf8_lossy(text).to_lowercase()
-}
-
-/// The names in a JSON payload, at any depth, each with the offset of its opening quote.
-fn field_names(payload: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let is_json = matches!(payload.trim_ascii_start().first(), Some(b'{' | b'['));
-    let length = if is_json { PAYLOAD_BYTES_MAX } else { 0 };
-    let text = &payload[..payload.len().min(length)];
-    let mut is_escaped = false;
-    let mut quotes = (0..text.len()).filter(move |at| {
-        let is_quote = text[*at] == b'"' && !is_escaped;
-        is_escaped = text[*at] == b'\\' && !is_escaped;
-        is_quote
-    });
-    let strings = std::iter::from_fn(move || Some((quotes.next()?, quotes.next()?)));
-    strings
-        .filter(|(_, end)| text[end + 1..].trim_ascii_start().starts_with(b":"))
-        .map(|(start, end)| (start, &text[start + 1..end]))
 }
 
 #[cfg(test)]
@@ -89,5 +100,9 @@ mod tests {
         assert_eq!(find("temp"), Some("\"Temp"));
         assert_eq!(find(" porch TEMP am23 "), Some("\"AM23"));
         assert_eq!(["lux", "21", "cellar temp"].map(find), [None; 3]);
+        let temp = Words::parse("temp").ok();
+        let find = |payload: &str| temp.as_ref()?.find_field(b"a", payload.as_bytes());
+        let payloads = ["\u{feff}{\"temp\":nan}", "air temp=1", "temp air=1"];
+        assert_eq!(payloads.map(find), [Some(4), Some(0), None]);
     }
 }

@@ -6,8 +6,7 @@ use data_encoding::BASE64URL_NOPAD;
 use edge_site::LogPosition;
 use host::nearest::nearest;
 use host::units::{parse_duration_ms, show_time};
-
-use crate::Pointer;
+use payload::Pointer;
 
 /// The number of rows in an answer, unless the question has a `limit`.
 const ROWS: u64 = 100_000;

@@ -38,6 +38,7 @@ impl RuleConfig {
             );
         }
         shape.members = needs.fields.members();
+        shape.paths = needs.fields.paths().to_vec();
         Ok(Rule {
             name: self.name.clone(),
             publishing: self.publishing(shape.mqtt_topic.as_ref(), &needs)?,
@@ -87,6 +88,7 @@ impl RuleConfig {
         Ok(Shape {
             reads_text: self.plain_text,
             members: None,
+            paths: Vec::new(),
             decodes_sparkplug: self.decodes_sparkplug(),
             topics,
             each,

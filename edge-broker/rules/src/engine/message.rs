@@ -10,10 +10,12 @@ use kafka_wire::Bytes;
 use routes::{Implausible, View, input_topic_header, own_time_header, spooled_header};
 use serde_json::Value as Json;
 
+use super::causes::Cause;
 use super::deadband::{Deadband, Verdict};
 use super::lists::{Lists, Progress};
 use super::newest::Newest;
 use super::outlet::Outlet;
+use super::parsing::Parsed;
 use super::shape::{Shape, TimeFault};
 use super::steps::{STEP_BYTES_MAX, Step, Steps};
 use super::timers::{Delay, Timers};
@@ -23,14 +25,6 @@ use crate::expr::{Lookups, Row, Select, Value};
 
 /// The maximum length of an `each` list.
 const ELEMENTS_MAX: usize = 10_000;
-
-/// Why a rule cannot work on a row.
-#[derive(Clone, Copy)]
-enum Obstacle {
-    Unparsed,
-    Incomplete,
-    OverLimit,
-}
 
 /// A message, and the parts of the engine that work on it.
 pub struct Message<'e> {
@@ -80,7 +74,13 @@ pub fn is_foreign(unread: &Row<'_>, shape: &Shape, outlet: Option<&Outlet>) -> b
 
 impl Message<'_> {
     /// Processes a message that is not [foreign](is_foreign).
-    pub fn run(mut self, unread: &Row<'_>, payload: Option<&Json>, input: &Input<'_>) -> Fed {
+    pub fn run(
+        mut self,
+        unread: &Row<'_>,
+        parsed: Result<&Parsed, Cause>,
+        input: &Input<'_>,
+    ) -> Fed {
+        let payload = parsed.ok().map(|it| &it.json);
         let faults = Cell::default();
         let message = Row {
             payload,
@@ -101,9 +101,11 @@ impl Message<'_> {
             _ if is_whole => self.process_row(&message, input),
             _ if self.outlet.is_none() && self.shape.excludes_unread(&message) => {}
             Some(list) if list.len() <= ELEMENTS_MAX => {
-                paused = self.process_list(&message, list, input);
+                let failed = parsed.map_or(&[][..], |it| &it.failed_items);
+                paused = self.process_list(&message, (list, failed), input);
             }
-            _ => self.process_unreadable(&message, list),
+            Some(list) => self.process_unreadable(&message, list, Cause::LongList),
+            None => self.process_unreadable(&message, &[], parsed.err().unwrap_or(Cause::NoList)),
         }
         let counts = &mut self.step.counts;
         counts.faults |= faults.get();
@@ -120,7 +122,7 @@ impl Message<'_> {
     fn process_list(
         &mut self,
         message: &Row<'_>,
-        list: &[Json],
+        (list, failed): (&[Json], &[usize]),
         input: &Input<'_>,
     ) -> Option<Progress> {
         let record = &self.view.record;
@@ -130,7 +132,12 @@ impl Message<'_> {
             self.step.counts = counts.unwrap_or(self.step.counts);
         }
         for item in list.iter().skip(progress.done).map(Some) {
-            self.process_row(&Row { item, ..*message }, input);
+            let row = Row { item, ..*message };
+            if failed.binary_search(&progress.done).is_ok() {
+                self.process_failed(message, &row);
+            } else {
+                self.process_row(&row, input);
+            }
             progress.done += 1;
             if self.step.bytes > 0 {
                 let mut step = self.step.take_output();
@@ -155,33 +162,41 @@ impl Message<'_> {
         row.own_time_ms = own_time_ms.unwrap_or(None);
         self.time_fault = own_time_ms.err();
         match self.outlet {
-            Some(outlet) => self.publish_row(outlet, &row, true),
+            Some(outlet) => self.publish_row(outlet, &row, Ok(())),
             None => self.take(&row),
         }
     }
 
-    /// Handles a message that is not JSON, lacks its list, or has too long a list.
-    fn process_unreadable(&mut self, message: &Row<'_>, list: Option<&Vec<Json>>) {
-        if let Some(outlet) = self.outlet {
-            return self.publish_row(outlet, message, false);
+    /// Handles an element in which the rule reads a failed reading.
+    fn process_failed(&mut self, message: &Row<'_>, row: &Row<'_>) {
+        let row = &row.without_faults();
+        self.time_fault = None;
+        match self.outlet {
+            None if self.may_pass(message) => return self.pass_unread(row, Cause::NotFinite),
+            None => {}
+            Some(_) if self.shape.excludes_unread(message) => return,
+            Some(outlet) => self.publish_row(outlet, row, Err(Cause::NotFinite)),
         }
-        let obstacle = match list {
-            Some(_) => Obstacle::OverLimit,
-            None if message.payload.is_some() => Obstacle::Incomplete,
-            None => Obstacle::Unparsed,
-        };
+        self.skip(Cause::NotFinite);
+    }
+
+    /// Handles a message that cannot be parsed, lacks its list, or has too long a list.
+    fn process_unreadable(&mut self, message: &Row<'_>, list: &[Json], cause: Cause) {
+        if let Some(outlet) = self.outlet {
+            return self.publish_row(outlet, message, Err(cause));
+        }
         // If the message passes unchanged, readers get newer values than the deadband knows.
         // Forgetting a key is safe at any time, so it need not be in the message's own step.
         if self.may_pass(message)
             && let Some(deadband) = &mut self.deadband
         {
-            for item in list.into_iter().flatten().map(Some) {
+            for item in list.iter().map(Some) {
                 let (row, mut step) = (Row { item, ..*message }, Step::default());
                 deadband.forget(&keyed(&row, self.shape.key(&row).as_deref()), &mut step);
                 self.steps.push(step);
             }
         }
-        self.pass_or_skip(message, obstacle);
+        self.pass_or_skip(message, cause);
     }
 
     /// Notes that the present row has passed `where`.
@@ -204,7 +219,7 @@ impl Message<'_> {
         self.count_selected();
         let key = self.shape.key(input);
         if key.is_none() && self.shape.key.is_some() {
-            return self.pass_or_skip(input, Obstacle::Incomplete);
+            return self.pass_or_skip(input, Cause::NoKey);
         }
         let row = keyed(input, key.as_deref());
         match self.reduce(&row) {
@@ -213,8 +228,11 @@ impl Message<'_> {
                 Some(select) => self.write(&row, Some(select.json(&row).into())),
                 None => self.write(&row, self.payload_of(&row)),
             },
-            Verdict::WithoutFields => self.pass_or_skip(input, Obstacle::Incomplete),
-            Verdict::OverLimit if !self.may_pass(input) => self.skip(Obstacle::OverLimit),
+            Verdict::WithoutFields => self.pass_or_skip(input, Cause::NoValue),
+            Verdict::OverLimit if !self.may_pass(input) => {
+                let cause = self.exceeded_limit(&row);
+                self.skip(cause);
+            }
             Verdict::OverLimit => {
                 self.step.counts.without_room = 1;
                 self.write(&row, self.payload_of(&row));
@@ -249,6 +267,16 @@ impl Message<'_> {
         }
     }
 
+    /// The limit for which the deadband or the window has refused a row.
+    fn exceeded_limit(&mut self, row: &Row<'_>) -> Cause {
+        let settings = self.windows.as_mut().map(|it| it.settings());
+        if settings.is_some_and(|it| it.is_too_large(row)) {
+            Cause::LargeValue
+        } else {
+            Cause::KeysMax
+        }
+    }
+
     /// Whether the unchanged payload of a row reveals nothing that `select` or `where` is to keep
     /// on the site. The `select` of a window is with the windows.
     fn may_pass(&self, row: &Row<'_>) -> bool {
@@ -257,33 +285,34 @@ impl Message<'_> {
         is_empty || !selects && self.shape.is_decided(row)
     }
 
-    fn pass_or_skip(&mut self, row: &Row<'_>, obstacle: Obstacle) {
+    fn pass_or_skip(&mut self, row: &Row<'_>, cause: Cause) {
         if self.may_pass(row) {
-            self.pass_unread(row);
+            self.pass_unread(row, cause);
         } else {
-            self.skip(obstacle);
+            self.skip(cause);
         }
     }
 
-    /// Counts the message once, however many of its rows are skipped. The deadband keeps its last
-    /// values, because they are still the newest that readers have.
-    fn skip(&mut self, obstacle: Obstacle) {
+    /// Counts the message once, however many of its rows are skipped, with the cause of the
+    /// first. The deadband keeps its last values, because they are still the newest that readers
+    /// have.
+    fn skip(&mut self, cause: Cause) {
         let counts = &mut self.step.counts;
         counts.excluded = 0;
-        if std::mem::replace(&mut counts.skipped, 1) == 0 {
-            match obstacle {
-                Obstacle::Unparsed => counts.skipped_unparsed = 1,
-                Obstacle::Incomplete => counts.skipped_incomplete = 1,
-                Obstacle::OverLimit => counts.skipped_over_limit = 1,
-            }
+        if counts.skipped == 0 {
+            counts.skip(cause);
         }
     }
 
     /// Writes a row with its payload unchanged. It gets the rule's key and MQTT topic where those
     /// can be computed, so that an empty message clears the retained output.
-    fn pass_unread(&mut self, input: &Row<'_>) {
-        self.step.counts.excluded = 0;
-        self.step.counts.unreadable = 1;
+    fn pass_unread(&mut self, input: &Row<'_>, cause: Cause) {
+        let counts = &mut self.step.counts;
+        counts.excluded = 0;
+        if counts.unreadable == 0 {
+            counts.unreadable = 1;
+            counts.unreadable_by.count(cause);
+        }
         let key = self.shape.key(input);
         let row = keyed(input, key.as_deref());
         let has_key = key.is_some() || self.shape.key.is_none();
@@ -323,7 +352,7 @@ impl Message<'_> {
         let record = self.record(row, self.shape.mqtt_topic(row).as_deref(), payload);
         // A record of this size needs a frame of its own, which leaves no room for the progress.
         if row.item.is_some() && record.parts().bytes() > STEP_BYTES_MAX {
-            return self.skip(Obstacle::OverLimit);
+            return self.skip(Cause::LargeOutput);
         }
         self.step.write(self.partition, record);
     }

@@ -6,6 +6,7 @@ use edge_site::{Record, headers};
 use kafka_wire::Bytes;
 use routes::{Partial, Publisher, RULE_SENDER_PREFIX, RuleMessage, check_own_time};
 
+use super::causes::Cause;
 use super::steps::{STEP_BYTES_MAX, Step};
 use super::timers::Delay;
 
@@ -83,14 +84,14 @@ impl Outlet {
         (expiry_ms == 0 || !is_old).then_some(age_ms)
     }
 
-    /// Builds the message for an output, with its size in a frame. Returns `None` if the publisher
+    /// Builds the message for an output, with its size in a frame. It fails if the publisher
     /// refuses it, or if it does not fit into `step`.
     pub fn message(
         &self,
         content: Content<'_>,
         dating: Dating,
         step: &Step,
-    ) -> Option<(RuleMessage, usize)> {
+    ) -> Result<(RuleMessage, usize), Cause> {
         let retain = self.settings.retain && dating.partial != Some(Partial::Late);
         let expiry_ms = self.settings.expiry_ms;
         let left_s = expiry_ms.saturating_sub(dating.age_ms).div_ceil(1000) as u32;
@@ -106,8 +107,19 @@ impl Outlet {
             partial: dating.partial,
             expiry_s: (expiry_ms > 0 && !retain).then_some(left_s),
         };
-        let bytes = self.publisher.frame_bytes(&message)?;
-        (step.bytes + bytes <= STEP_BYTES_MAX).then_some((message, bytes))
+        match self.publisher.frame_bytes(&message) {
+            Some(bytes) if step.bytes + bytes <= STEP_BYTES_MAX => Ok((message, bytes)),
+            _ => Err(self.why_refused(message)),
+        }
+    }
+
+    /// If a message is refused even without its payload, the topic is at fault.
+    fn why_refused(&self, mut message: RuleMessage) -> Cause {
+        message.payload.clear();
+        match self.publisher.frame_bytes(&message) {
+            Some(_) => Cause::LargeOutput,
+            None => Cause::ForbiddenTopic,
+        }
     }
 
     /// The beginning of a window as an own time, unless it is from a clock that was not set.
@@ -120,7 +132,8 @@ impl Outlet {
     pub fn publish_row(&self, row: &Record, age_ms: Option<u64>, step: &mut Step) {
         let message = |age_ms| {
             let via = header(row, headers::VIA).unwrap_or_default();
-            let content = [header(row, headers::TOPIC)?, row.value.as_deref()?, via];
+            let topic = header(row, headers::TOPIC).ok_or(Cause::NoTopic)?;
+            let content = [topic, row.value.as_deref().ok_or(Cause::NoPayload)?, via];
             let dating = Dating {
                 age_ms,
                 own_time_ms: own_time_ms(row).or(self.plausible_ms(row.timestamp_ms)),
@@ -129,8 +142,8 @@ impl Outlet {
             self.message(content, dating, &Step::default())
         };
         match age_ms.map(message) {
-            Some(Some(message)) => step.publish(message),
-            Some(None) => step.counts.skipped += 1,
+            Some(Ok(message)) => step.publish(message),
+            Some(Err(cause)) => step.counts.skip(cause),
             None => step.counts.expired += 1,
         }
     }

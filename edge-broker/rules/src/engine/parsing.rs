@@ -1,114 +1,85 @@
-//! Parses payloads. Most of a rule's time would go into fields that it never reads, so those are
-//! only skipped.
+//! Decides what a rule makes of a payload. Most of a rule's time would go into fields that it never
+//! reads, so those are only skipped.
 
-use std::fmt;
+use payload::{Tree, Unreadable};
+use serde_json::Value as Json;
 
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
-use serde_json::{Map, Value as Json};
+use super::causes::Cause;
 
 /// The largest payload that is parsed, because parsed JSON can take thirty times the memory. A
 /// larger one counts as unreadable.
 const PAYLOAD_BYTES_MAX: usize = 256 << 10;
 
-/// Parses a payload. An object keeps only the `members` that are named, if any are. With
-/// `reads_text`, a payload that is not JSON may be a string.
-pub fn parse_payload(bytes: &[u8], members: Option<&[String]>, reads_text: bool) -> Option<Json> {
-    let bytes = Some(bytes).filter(|it| it.len() <= PAYLOAD_BYTES_MAX)?;
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    let parsed = match members {
-        Some(names) if bytes.starts_with(b"{") => parse_members(bytes, names),
-        _ => serde_json::from_slice(bytes),
-    };
-    match parsed {
-        Ok(json) => Some(json),
-        Err(_) if reads_text => plain_text(bytes).map(Json::from),
-        Err(_) => None,
+/// A payload on which a rule can work.
+pub struct Parsed {
+    /// A failed reading, such as `nan`, is `null` here.
+    pub json: Json,
+    /// The positions of the elements of `each` in which the rule reads a failed reading, ascending.
+    pub failed_items: Vec<usize>,
+}
+
+impl From<Json> for Parsed {
+    fn from(json: Json) -> Parsed {
+        let failed_items = Vec::new();
+        Parsed { json, failed_items }
     }
 }
 
-/// Reads a payload as text. This excludes an empty payload, which clears a retained message, and
-/// one that begins with a brace, which is damaged JSON.
-fn plain_text(bytes: &[u8]) -> Option<&str> {
-    let text = str::from_utf8(bytes).ok()?.trim();
-    (!text.is_empty() && !text.starts_with('{')).then_some(text)
+/// Parses a payload. An object keeps only the `members` that are named, if any are.
+pub fn parse(bytes: &[u8], members: Option<&[String]>) -> Result<Tree, Cause> {
+    if bytes.len() > PAYLOAD_BYTES_MAX {
+        return Err(Cause::TooLarge);
+    }
+    Tree::read(bytes, members).map_err(|why| match why {
+        Unreadable::NotJson if bytes.is_empty() => Cause::Empty,
+        Unreadable::NotJson => Cause::NotJson,
+        Unreadable::TooDeep => Cause::TooDeep,
+        Unreadable::NotUtf8 => Cause::NotUtf8,
+    })
 }
 
-fn parse_members(bytes: &[u8], names: &[String]) -> serde_json::Result<Json> {
-    let mut parser = serde_json::Deserializer::from_slice(bytes);
-    let members = parser.deserialize_map(Members(names))?;
-    parser.end()?;
-    Ok(members.into())
+/// The text of a payload that is not JSON by its standard, such as `ON` or the badge `0042`. This
+/// excludes an empty payload, which clears a retained message, and one that begins with a brace,
+/// which is meant as JSON.
+pub fn plain_text<'b>(bytes: &'b [u8], parsed: &Result<Tree, Cause>) -> Option<&'b str> {
+    if bytes.len() > PAYLOAD_BYTES_MAX || parsed.as_ref().is_ok_and(Tree::is_standard) {
+        return None;
+    }
+    payload::text(bytes).filter(|text| !text.starts_with('{'))
 }
 
-/// Reads the members of an object that have these names.
-struct Members<'n>(&'n [String]);
-
-impl<'de> Visitor<'de> for Members<'_> {
-    type Value = Map<String, Json>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Self::Value, A::Error> {
-        let mut members = Map::new();
-        while let Some(name) = object.next_key_seed(Name(self.0))? {
-            match name {
-                Some(name) => _ = members.insert(name.clone(), object.next_value()?),
-                None => _ = object.next_value::<IgnoredAny>()?,
-            }
-        }
-        Ok(members)
-    }
-}
-
-/// Finds the name of a member among these.
-struct Name<'n>(&'n [String]);
-
-impl<'de, 'n> DeserializeSeed<'de> for Name<'n> {
-    type Value = Option<&'n String>;
-
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<Self::Value, D::Error> {
-        parser.deserialize_bytes(self)
-    }
-}
-
-impl<'n> Visitor<'_> for Name<'n> {
-    type Value = Option<&'n String>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
-    }
-
-    fn visit_bytes<E>(self, name: &[u8]) -> Result<Self::Value, E> {
-        Ok(self.0.iter().find(|it| it.as_bytes() == name))
+/// The value that `latest` gives for a payload. It has no `plain_text` to go by, so `09.5` is a
+/// number, and the badge `0042` a text.
+pub fn parse_last_value(bytes: &[u8]) -> Option<Json> {
+    let parsed = parse(bytes, None);
+    let text = plain_text(bytes, &parsed);
+    let is_badge = |text: &str| text.bytes().all(|it| it.is_ascii_digit());
+    match (parsed.ok().map(Tree::into_json), text) {
+        (None | Some(Json::Null), Some(text)) => Some(text.into()),
+        (_, Some(text)) if is_badge(text) => Some(text.into()),
+        (json, _) => json,
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn the_named_members_are_what_a_whole_parse_gives() {
-        let names = ["temp".to_owned(), "°C".to_owned()];
-        for text in [
-            r#"{"a":[1,{"temp":2}],"temp":21.5,"b":"}"}"#,
-            r#"{"t\u0065mp":{"x":1},"\u00b0C":null}"#,
-            r#"{"temp":1,"temp":2} "#,
-            "\u{feff}{\"temp\":1}\r\n",
-            r#"{"temp":1,"b":NaN}"#,
-            r#"{"temp":1,"b":[1}"#,
-            r#"{"temp":1}}"#,
-            "[1]",
-            "7",
+    fn a_last_value_is_a_number_unless_it_looks_like_a_badge() {
+        for (payload, expected) in [
+            ("09.5\0", json!(9.5)),
+            ("+21", json!(21)),
+            ("42", json!(42)),
+            ("0042", json!("0042")),
+            ("nan", json!("nan")),
+            (" ON\0", json!("ON")),
+            (r#"{"t":.5,"h":nan}"#, json!({ "t": 0.5, "h": null })),
         ] {
-            let mut whole = parse_payload(text.as_bytes(), None, false);
-            if let Some(Json::Object(members)) = &mut whole {
-                members.retain(|name, _| names.contains(name));
-            }
-            let part = parse_payload(text.as_bytes(), Some(&names), false);
-            assert_eq!(part, whole, "{text}");
+            assert_eq!(parse_last_value(payload.as_bytes()), Some(expected));
         }
+        assert_eq!([&b""[..], b"{"].map(parse_last_value), [None, None]);
     }
 }

@@ -3,11 +3,13 @@
 use std::borrow::Cow;
 
 use jiff::tz::TimeZone;
+use payload::Tree;
 use routes::Implausible;
 use serde_json::Value as Json;
 
-use super::parse_payload;
-use crate::expr::{Expr, Row, Topics, Value};
+use super::causes::Cause;
+use super::parsing::{Parsed, parse, plain_text};
+use crate::expr::{Expr, Path, Row, Topics, Value};
 
 /// The longest key or MQTT topic that an expression may give.
 const NAME_BYTES_MAX: usize = 1024;
@@ -19,6 +21,8 @@ pub struct Shape {
     pub reads_text: bool,
     /// The members of a payload that the rule reads, unless it needs the whole.
     pub members: Option<Vec<String>>,
+    /// All fields that the rule reads.
+    pub paths: Vec<Path>,
     pub decodes_sparkplug: bool,
     /// Messages on other MQTT topics are of no concern to the rule.
     pub topics: Option<Topics>,
@@ -41,8 +45,34 @@ pub enum TimeFault {
 }
 
 impl Shape {
-    pub fn payload(&self, value: Option<&[u8]>) -> Option<Json> {
-        parse_payload(value?, self.members.as_deref(), self.reads_text)
+    /// Parses a payload. A failed reading that the rule reads makes it unreadable, because as NULL
+    /// it would lead to an `ELSE`. Within an element of `each`, it costs only that element.
+    pub fn payload(&self, bytes: &[u8], unread: &Row<'_>) -> Result<Parsed, Cause> {
+        let parsed = parse(bytes, self.members.as_deref());
+        if self.reads_text
+            && let Some(text) = plain_text(bytes, &parsed)
+        {
+            return Ok(Json::from(text).into());
+        }
+        let tree = parsed?;
+        let failed_items = match tree.with_failed() {
+            None => Vec::new(),
+            Some(json) if self.reads_failed(json, false) => return Err(Cause::NotFinite),
+            payload => self.failed_items(&Row { payload, ..*unread }),
+        };
+        let json = tree.into_json();
+        Ok(Parsed { json, failed_items })
+    }
+
+    fn reads_failed(&self, root: &Json, is_item: bool) -> bool {
+        let mut paths = self.paths.iter().filter(|it| it.starts_at_item == is_item);
+        paths.any(|path| path.meets_failed(root))
+    }
+
+    fn failed_items(&self, message: &Row<'_>) -> Vec<usize> {
+        let items = self.list(message).into_iter().flatten().enumerate();
+        let failed = items.filter(|(_, it)| Tree::is_failed(it) || self.reads_failed(it, true));
+        failed.map(|(position, _)| position).collect()
     }
 
     /// The time at which a row's reading was taken, if that is known.

@@ -10,6 +10,7 @@ use routes::RuleMessage;
 use serde::{Deserialize, Serialize};
 
 use super::KeyHash;
+use super::causes::{ByCause, Cause};
 use super::lists::Progress;
 use crate::expr::Faults;
 
@@ -35,6 +36,9 @@ pub struct Counts {
     pub written_bytes: u64,
     /// Messages that passed unchanged because the rule could not read them.
     pub unreadable: u64,
+    /// The same, by their cause.
+    #[serde(default)]
+    pub unreadable_by: ByCause,
     /// Messages that passed unchanged because the rule already tracked `keys_max` other keys.
     pub without_room: u64,
     /// Messages that lacked a field which the rule needed.
@@ -46,13 +50,16 @@ pub struct Counts {
     /// Messages that gave no output, because the rule could not read them or make their output.
     #[serde(default)]
     pub skipped: u64,
-    /// Those that a rule with `to` has skipped because it could not parse their payload.
+    /// The same, by their cause.
+    #[serde(default)]
+    pub skipped_by: ByCause,
+    /// Those that it has skipped because it could not parse their payload.
     #[serde(default)]
     pub skipped_unparsed: u64,
     /// Those that it has skipped because they lack the values for `deadband`, `key` or `each`.
     #[serde(default)]
     pub skipped_incomplete: u64,
-    /// Those that it has skipped because of `keys_max`, or the limit of a list or a window.
+    /// Those that it has skipped for `keys_max`, or the size of a list, a value or an output.
     #[serde(default)]
     pub skipped_over_limit: u64,
     /// Messages that the rule did not publish, because they were older than `expiry_s`.
@@ -93,8 +100,29 @@ pub struct Counts {
     pub(crate) closed_by_late: u64,
 }
 
-impl AddAssign for Counts {
-    fn add_assign(&mut self, more: Counts) {
+impl Counts {
+    /// Counts one more message as skipped.
+    pub(super) fn skip(&mut self, cause: Cause) {
+        use Cause::*;
+        self.skipped += 1;
+        self.skipped_by.count(cause);
+        match cause {
+            Empty | NotJson | NotSparkplug | TooLarge | TooDeep | NotUtf8 | NotFinite => {
+                self.skipped_unparsed += 1;
+            }
+            NoList | NoKey | NoValue => self.skipped_incomplete += 1,
+            LongList | KeysMax | LargeValue | LargeOutput => self.skipped_over_limit += 1,
+            NoTopic | NoPayload | ForbiddenTopic => {}
+        }
+    }
+}
+
+impl AddAssign<&Counts> for Counts {
+    fn add_assign(&mut self, more: &Counts) {
+        if more.skipped + more.unreadable > 0 {
+            self.skipped_by += &more.skipped_by;
+            self.unreadable_by += &more.unreadable_by;
+        }
         self.read += more.read;
         self.read_bytes += more.read_bytes;
         self.written += more.written;
@@ -236,7 +264,7 @@ impl Step {
         self.states.extend(later.states);
         self.births.extend(later.births);
         self.windows.extend(later.windows);
-        self.counts += later.counts;
+        self.counts += &later.counts;
         self.bytes += later.bytes;
     }
 }
@@ -261,7 +289,7 @@ impl Steps {
             _ => self.0.push_back_mut(Step::default()),
         };
         last.mark(partition, next);
-        last.counts += *counts;
+        last.counts += counts;
     }
 
     pub fn is_empty(&self) -> bool {

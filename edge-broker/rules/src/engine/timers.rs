@@ -8,6 +8,7 @@ use std::collections::{BinaryHeap, HashMap};
 
 use edge_site::Now;
 
+use super::causes::Cause;
 use super::deadband::{Comparison, Deadband, KeyHash};
 use super::outlet::{Content, Dating, Outlet};
 use super::steps::{Step, Steps};
@@ -77,7 +78,7 @@ impl Timers {
         };
     }
 
-    /// Starts or restarts a timer. Returns `None` if the output or the number of keys is too large.
+    /// Starts or restarts a timer. It fails if the output or the number of keys is too large.
     pub fn start(
         &mut self,
         now: Now,
@@ -85,12 +86,13 @@ impl Timers {
         pending: Pending<'_>,
         input_topic: &[u8],
         step: &mut Step,
-    ) -> Option<()> {
-        let is_full = self.all.len() >= self.keys_max && !self.all.contains_key(&key);
-        if is_full || pending.0.iter().map(|it| it.len()).sum::<usize>() > CONTENT_BYTES_MAX {
-            return None;
+    ) -> Result<(), Cause> {
+        if self.all.len() >= self.keys_max && !self.all.contains_key(&key) {
+            return Err(Cause::KeysMax);
+        } else if pending.0.iter().map(|it| it.len()).sum::<usize>() > CONTENT_BYTES_MAX {
+            return Err(Cause::LargeOutput);
         }
-        let mut pending = postcard::to_vec(&pending).ok()?;
+        let mut pending = postcard::to_vec(&pending).map_err(|_| Cause::LargeOutput)?;
         let has_topic = (1..=CONTENT_BYTES_MAX).contains(&input_topic.len());
         // Any stored topic will do. Otherwise two topics of one key would cause constant writes.
         let is_stored = |it: &Timer| {
@@ -106,7 +108,7 @@ impl Timers {
             step.remember_timer(key, Some(pending));
         }
         self.restart(now, key);
-        Some(())
+        Ok(())
     }
 
     /// Restarts the timer of a key, if it has one.
@@ -168,22 +170,25 @@ impl Timers {
         steps: &mut Steps,
     ) {
         let (mut step, now_ms) = (Step::default(), outlet.clock.wall_ms);
-        let published = self.all.get(&key).and_then(|timer| {
-            let (content, snapshot) = timer.decode()?;
-            let message = outlet.message(content, Dating::default(), &step)?;
-            if let Some(deadband) = deadband {
-                deadband.read_snapshot(snapshot);
-                if deadband.compare(key, now_ms) != Comparison::Different {
-                    return Some(());
+        let pending = self.all.get(&key).and_then(Timer::decode);
+        let published = pending
+            .ok_or(Cause::NoPayload)
+            .and_then(|(content, snapshot)| {
+                let message = outlet.message(content, Dating::default(), &step)?;
+                if let Some(deadband) = deadband {
+                    deadband.read_snapshot(snapshot);
+                    if deadband.compare(key, now_ms) != Comparison::Different {
+                        return Ok(());
+                    }
+                    let fits = deadband.write(key, now_ms, &mut step, steps);
+                    fits.ok_or(Cause::KeysMax)?;
                 }
-                deadband
-                    .write(key, now_ms, &mut step, steps)
-                    .then_some(())?;
-            }
-            step.publish(message);
-            Some(())
-        });
-        step.counts.skipped = published.is_none().into();
+                step.publish(message);
+                Ok(())
+            });
+        if let Err(cause) = published {
+            step.counts.skip(cause);
+        }
         self.cancel(key, &mut step);
         steps.push(step);
     }

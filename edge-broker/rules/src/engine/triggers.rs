@@ -133,7 +133,8 @@ impl Trigger {
             if self.shape.each.is_some() || input.payload.len() > PAYLOAD_BYTES_MAX {
                 return true;
             }
-            payload = self.shape.payload(Some(input.payload));
+            let parsed = self.shape.payload(input.payload, &row);
+            payload = parsed.ok().map(|it| it.json);
             if payload.is_none() {
                 return false;
             }

@@ -138,6 +138,11 @@ impl Settings {
         row
     }
 
+    /// Whether a row's key or one of its values is too large for a window.
+    pub fn is_too_large(&self, row: &Row<'_>) -> bool {
+        group::Addition::of(&self.select, super::key_of(row), row).is_none()
+    }
+
     /// Writes or publishes a row, whose age counts from `due_ms`.
     fn write(&self, row: Record, (extent, due_ms): (Extent, i64), step: &mut Step) {
         let Some(outlet) = &self.outlet else {

@@ -48,6 +48,10 @@ impl Fields {
         self.paths.is_empty()
     }
 
+    pub fn paths(&self) -> &[Path] {
+        &self.paths
+    }
+
     pub fn uses_item(&self) -> bool {
         self.paths.iter().any(|it| it.starts_at_item)
     }

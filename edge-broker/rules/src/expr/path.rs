@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use payload::Tree;
 use serde_json::Value as Json;
 
 use super::Row;
@@ -60,6 +61,12 @@ impl Path {
 
     pub fn find<'a>(&self, row: &Row<'a>) -> Option<&'a Json> {
         find(self.root(row)?, &self.parts)
+    }
+
+    /// Whether the path from `root` leads to a failed reading, or through one.
+    pub fn meets_failed(&self, root: &Json) -> bool {
+        let mut on_the_way = (0..=self.parts.len()).map_while(|end| find(root, &self.parts[..end]));
+        on_the_way.any(Tree::is_failed)
     }
 
     /// Sets the field in a made-up payload, creating the objects and arrays around it. A field

@@ -149,6 +149,9 @@ fn bits_levels_and_casts_to_text() {
         ("topic_level(-3)", "null"),
         ("split_part('a;;b', ';', 2)", r#""""#),
         ("CAST(payload.long AS TEXT)", r#""9223372036854775809""#),
+        ("'It is ' || payload.t || 2 || TRUE", r#""It is 1.52true""#),
+        ("'n' || payload", "null"),
+        ("'n' || payload.none", "null"),
         ("'n' || CAST(payload.t * 2 AS VARCHAR)", r#""n3""#),
         ("CAST(payload.none AS TEXT)", "null"),
     ] {

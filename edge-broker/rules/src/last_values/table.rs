@@ -7,7 +7,7 @@ use history::Update;
 use kafka_wire::Bytes;
 use serde_json::Value as Json;
 
-use crate::engine::parse_payload;
+use crate::engine::parse_last_value;
 use crate::expr::LastValue;
 
 /// The memory of an entry, besides its topic and its payload.
@@ -124,7 +124,7 @@ impl Table {
 /// A payload that is not JSON, such as `ON`, is a text.
 pub fn parse(update: &Update) -> Option<Arc<LastValue>> {
     Some(Arc::new(LastValue {
-        json: parse_payload(&update.payload, None, true)?,
+        json: parse_last_value(&update.payload)?,
         arrival_ms: update.arrival_ms,
         expiry_s: update.expiry_s,
     }))

@@ -287,7 +287,7 @@ async fn publish(
 }
 
 fn count_stored(shared: &Shared, counts: Counts) {
-    *lock(&shared.counts) += counts;
+    *lock(&shared.counts) += &counts;
     *lock(&shared.failure) = None;
 }
 

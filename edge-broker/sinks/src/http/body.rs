@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use routes::View;
 
 use super::config::{Format, HttpSettings};
-use super::influx::{self, Written};
+use super::influx::{self, Outcome, Written};
 use super::omissions::Omissions;
 use crate::line::{self, Coordinates};
 use crate::source::{Encoder, Pushed};
@@ -143,7 +143,7 @@ impl Builder {
         }
     }
 
-    fn write(&mut self, coordinates: Coordinates<'_>, view: &View<'_>) -> Written {
+    fn write(&mut self, coordinates: Coordinates<'_>, view: &View<'_>) -> Outcome {
         let record = &view.record;
         let out = &mut self.out;
         let site = Some(&*self.site);
@@ -187,7 +187,7 @@ impl Builder {
                 (self.headers).extend(mqtt_topic.map(|topic| ("edge-mqtt-topic", topic)));
             }
         }
-        Written::Whole
+        Written::Whole.into()
     }
 }
 
@@ -197,13 +197,11 @@ impl Encoder for Builder {
             return Pushed::Full;
         }
         let before = self.out.len();
-        let written = self.write(coordinates, view);
+        let Outcome { written, bad_lines } = self.write(coordinates, view);
+        let topic = (coordinates.mqtt_topic).unwrap_or(coordinates.topic.as_bytes());
         if written == Written::Nothing {
             // An empty message only clears a retained one.
             if view.record.value.is_some_and(|payload| !payload.is_empty()) {
-                let topic = coordinates
-                    .mqtt_topic
-                    .unwrap_or(coordinates.topic.as_bytes());
                 self.omissions.add_without_fields(topic);
             }
             return Pushed::WithoutFields;
@@ -223,6 +221,7 @@ impl Encoder for Builder {
         self.latest_ms = self.latest_ms.max(coordinates.timestamp_ms);
         self.omissions.has_fields = true;
         self.omissions.shortened += u64::from(written == Written::Shortened);
+        self.omissions.add_bad_lines(bad_lines, topic);
         Pushed::Taken(self.out.len() - before)
     }
 }

@@ -11,16 +11,15 @@
 //!
 //! A payload that is line protocol itself keeps the fields, tags and time of each line.
 
-mod parser;
+mod times;
 
-use std::fmt;
 use std::io::Write;
 
 use host::cells::printable;
+use payload::{Form, Lines, Point, Scalar, Step, Visitor};
 use serde::Serialize;
-use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
-use self::parser::{FieldValue, Point};
+use self::times::Times;
 use crate::line::Coordinates;
 use crate::sort::sort;
 
@@ -50,6 +49,21 @@ pub(super) enum Written {
     Shortened,
     /// The payload has no fields to write, and so gets no line.
     Nothing,
+}
+
+/// What has become of a payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Outcome {
+    pub written: Written,
+    /// The lines of a payload in line protocol that could not be parsed.
+    pub bad_lines: u64,
+}
+
+impl From<Written> for Outcome {
+    fn from(written: Written) -> Outcome {
+        let bad_lines = 0;
+        Outcome { written, bad_lines }
+    }
 }
 
 /// Validates the `measurement` setting. An error is worded to follow the setting's name.
@@ -98,78 +112,80 @@ impl Layout {
         site: &str,
         coordinates: Coordinates<'_>,
         (payload, own_time_ms): (&[u8], Option<i64>),
-    ) -> Written {
-        let Ok(text) = str::from_utf8(payload) else {
-            return Written::Nothing;
-        };
-        // C programs often send the terminating NUL of their string.
-        let text = text.trim_start_matches('\u{feff}').trim_end_matches('\0');
+    ) -> Outcome {
         let time_ms = own_time_ms.unwrap_or(coordinates.timestamp_ms);
         let ns = i128::from(time_ms) * 1_000_000 + i128::from(coordinates.offset % 1_000_000);
         let before = out.len();
         self.write_series(out, site, coordinates);
-        let as_json = write_json(out, &self.tags, text)
-            .or_else(|| write_json(out, &self.tags, &quote_non_finite(text)?));
-        let written = match as_json {
-            Some(written) => written,
-            None if parser::is_line_protocol(text) => {
+        let after_series = out.len();
+        let mut fields = Fields::new(out, &self.tags);
+        let written = match payload::walk(payload, &mut fields) {
+            Form::Json => fields.written(),
+            Form::Lines(lines) => {
+                out.truncate(after_series);
                 let series = out.split_off(before);
-                return self.write_points(out, &series, text, (coordinates.timestamp_ms, ns));
+                let times = Times::new(coordinates.timestamp_ms, ns);
+                return self.write_points(out, &series, &lines, times);
             }
-            None => write_plain(out, &self.tags, text),
+            Form::Text(text) if printable(text.as_bytes()).is_some() => {
+                out.truncate(after_series);
+                Fields::new(out, &self.tags).add_text(text);
+                Written::Whole
+            }
+            Form::Text(_) | Form::Opaque => Written::Nothing,
         };
         if written == Written::Nothing {
             out.truncate(before);
         } else {
             end_line(out, ns);
         }
-        written
+        written.into()
     }
 
-    /// Writes a payload in line protocol. A line without a plausible time gets `default_ns`.
+    /// Writes the good lines of a payload in line protocol, and counts the bad ones.
     fn write_points(
         &self,
         out: &mut Vec<u8>,
         series: &[u8],
-        text: &str,
-        (arrival_ms, default_ns): (i64, i128),
-    ) -> Written {
-        let (before, mut is_whole) = (out.len(), true);
-        for point in parser::points(text).flatten() {
+        lines: &Lines<'_>,
+        mut times: Times,
+    ) -> Outcome {
+        let (before, mut is_whole, mut bad_lines) = (out.len(), true, 0);
+        for point in lines.points() {
+            let Some(point) = point else {
+                bad_lines += 1;
+                continue;
+            };
             if out.len() - before > LINES_BYTES_MAX {
-                return Written::Shortened;
+                is_whole = false;
+                break;
             }
             let start = out.len();
             out.extend(series);
             self.write_tags_of(out, &point);
             let mut fields = Fields::new(out, &self.tags);
-            for (name, value) in &point.fields {
-                fields.name.clone_from(name);
-                match value {
-                    FieldValue::Number(number) => fields.add_number(number),
-                    FieldValue::Text(text) => fields.add_text(text),
-                }
+            for (name, value, _) in &point.fields {
+                name.as_ref().clone_into(&mut fields.name);
+                fields.add(value);
             }
             let written = fields.written();
             is_whole &= written == Written::Whole;
             if written == Written::Nothing {
                 out.truncate(start);
             } else {
-                end_line(
-                    out,
-                    point.time_ns(arrival_ms).map_or(default_ns, i128::from),
-                );
+                end_line(out, times.ns_of(&point));
             }
         }
-        match (out.len() > before, is_whole) {
+        let written = match (out.len() > before, is_whole) {
             (false, _) => Written::Nothing,
             (true, true) => Written::Whole,
             (true, false) => Written::Shortened,
-        }
+        };
+        Outcome { written, bad_lines }
     }
 
     /// Writes the measurement and the tags of a line. None of them can pass for one of ours.
-    fn write_tags_of(&self, out: &mut Vec<u8>, point: &Point) {
+    fn write_tags_of(&self, out: &mut Vec<u8>, point: &Point<'_>) {
         let own = point.tags.iter().map(|(name, value)| {
             let is_taken = name == MEASUREMENT_TAG || is_taken(name, &self.tags);
             (&name[..], is_taken, value)
@@ -248,55 +264,14 @@ fn is_taken(name: &str, tags: &Tags) -> bool {
         || tags.iter().any(|(tag, _)| tag == name)
 }
 
-/// Writes a payload as a single number or string.
-fn write_plain(out: &mut Vec<u8>, tags: &Tags, text: &str) -> Written {
-    let mut fields = Fields::new(out, tags);
-    match text.trim().parse::<f64>() {
-        Ok(number) if number.is_finite() => fields.add_number(number),
-        _ if text.trim().is_empty() || printable(text.as_bytes()).is_none() => {}
-        _ => fields.add_text(text.trim()),
-    }
-    fields.written()
-}
-
-/// Writes the fields of a JSON document. Writes nothing and returns `None` if the text is not JSON.
-fn write_json(out: &mut Vec<u8>, tags: &Tags, text: &str) -> Option<Written> {
-    let before = out.len();
-    let mut fields = Fields::new(out, tags);
-    let mut json = serde_json::Deserializer::from_str(text);
-    if (&mut fields).deserialize(&mut json).is_ok() && json.end().is_ok() {
-        return Some(fields.written());
-    }
-    out.truncate(before);
-    None
-}
-
-/// Quotes any `NaN` or `inf` in the text, or returns `None` if there is none. Python and `printf`
-/// write a failed reading that way, but it is not valid JSON.
-fn quote_non_finite(text: &str) -> Option<String> {
-    let ends_word = |letter: char| !letter.is_ascii_alphanumeric() && !"+-.".contains(letter);
-    let mut quoted = String::with_capacity(text.len());
-    let (mut is_in_string, mut is_escaped) = (false, false);
-    for piece in text.split_inclusive(ends_word) {
-        let (word, end) = piece.split_at(piece.trim_end_matches(ends_word).len());
-        if !is_in_string && word.parse().is_ok_and(|number: f64| !number.is_finite()) {
-            quoted.extend(["\"", word, "\"", end]);
-        } else {
-            quoted.push_str(piece);
-        }
-        let is_end_escaped = is_escaped && word.is_empty();
-        is_in_string ^= end == "\"" && !is_end_escaped;
-        is_escaped = end == "\\" && !is_end_escaped;
-    }
-    (quoted.len() > text.len()).then_some(quoted)
-}
-
 /// Writes the values of a JSON document as they are parsed.
 struct Fields<'o> {
     out: &'o mut Vec<u8>,
     tags: &'o Tags,
     /// The keys that lead to the present value, joined by `_`.
     name: String,
+    /// The length of `name` before each of its keys.
+    outer: Vec<usize>,
     count: usize,
     has_left_out: bool,
 }
@@ -307,6 +282,7 @@ impl<'o> Fields<'o> {
             out,
             tags,
             name: String::with_capacity(64),
+            outer: Vec::new(),
             count: 0,
             has_left_out: false,
         }
@@ -342,6 +318,16 @@ impl<'o> Fields<'o> {
         true
     }
 
+    fn add(&mut self, value: &Scalar<'_>) {
+        match value {
+            Scalar::Null => {}
+            Scalar::Bool(truth) => self.add_number(u8::from(*truth)),
+            Scalar::Number(number) => self.add_number(number),
+            Scalar::Failed(word) => self.add_text(word),
+            Scalar::Text(text) => self.add_text(text),
+        }
+    }
+
     fn add_number(&mut self, number: impl Serialize) {
         if self.begin("") {
             write_number(self.out, number);
@@ -363,7 +349,7 @@ impl<'o> Fields<'o> {
         }
     }
 
-    fn enter(&mut self, key: &str) {
+    fn append(&mut self, key: &str) {
         if !self.name.is_empty() {
             self.name.push('_');
         }
@@ -371,96 +357,26 @@ impl<'o> Fields<'o> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for &mut Fields<'_> {
-    type Value = ();
-
-    fn deserialize<D: de::Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
-        from.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for &mut Fields<'_> {
-    type Value = ();
-
-    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("JSON")
-    }
-
-    fn visit_unit<E>(self) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_bool<E: de::Error>(self, value: bool) -> Result<(), E> {
-        self.visit_i64(value.into())
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<(), E> {
-        self.add_number(value);
-        Ok(())
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<(), E> {
-        self.add_number(value);
-        Ok(())
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<(), E> {
-        self.add_number(value);
-        Ok(())
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<(), E> {
-        self.add_text(value);
-        Ok(())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        let outer = self.name.len();
-        for index in 0_u64.. {
-            if outer == 0 {
-                self.enter("value");
-            }
-            self.enter(&index.to_string());
-            let item = items.next_element_seed(&mut *self)?;
-            self.name.truncate(outer);
-            if item.is_none() {
-                break;
+impl Visitor for Fields<'_> {
+    fn enter(&mut self, step: Step<'_>) {
+        self.outer.push(self.name.len());
+        match step {
+            Step::Name { name, .. } => self.append(name),
+            Step::Index(index) => {
+                if self.name.is_empty() {
+                    self.append("value");
+                }
+                self.append(&index.to_string());
             }
         }
-        Ok(())
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
-        let outer = self.name.len();
-        while entries.next_key_seed(Key(&mut *self))?.is_some() {
-            entries.next_value_seed(&mut *self)?;
-            self.name.truncate(outer);
-        }
-        Ok(())
-    }
-}
-
-/// Deserializes the key of a JSON object by appending it to the current field name.
-struct Key<'f, 'o>(&'f mut Fields<'o>);
-
-impl<'de> DeserializeSeed<'de> for Key<'_, '_> {
-    type Value = ();
-
-    fn deserialize<D: de::Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
-        from.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for Key<'_, '_> {
-    type Value = ();
-
-    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("a key")
+    fn scalar(&mut self, value: &Scalar<'_>, _: &[u8]) {
+        self.add(value);
     }
 
-    fn visit_str<E>(self, key: &str) -> Result<(), E> {
-        self.0.enter(key);
-        Ok(())
+    fn leave(&mut self) {
+        self.name.truncate(self.outer.pop().unwrap_or(0));
     }
 }
 

@@ -13,6 +13,10 @@ pub(super) struct Omissions {
     pub has_fields: bool,
     /// The number of messages from which fields were omitted because of a limit.
     pub shortened: u64,
+    /// The number of lines in payloads of line protocol that could not be parsed.
+    bad_lines: u64,
+    /// The topic of the last such line.
+    bad_topic: Box<[u8]>,
     /// The first topics with a message that had no field, and one more if there are further ones.
     topics: Vec<Box<[u8]>>,
 }
@@ -24,7 +28,15 @@ impl Omissions {
         }
     }
 
+    pub fn add_bad_lines(&mut self, count: u64, topic: &[u8]) {
+        if count > 0 {
+            self.bad_lines += count;
+            self.bad_topic = topic.into();
+        }
+    }
+
     pub fn add(&mut self, more: &Omissions) {
+        self.add_bad_lines(more.bad_lines, &more.bad_topic);
         self.has_fields |= more.has_fields;
         self.shortened += more.shortened;
         (more.topics.iter()).for_each(|topic| self.add_without_fields(topic));
@@ -37,6 +49,13 @@ impl Omissions {
             notes.push(format!(
                 "{messages} had over 256 fields, too long a name or too many lines, and went \
                  without those"
+            ));
+        }
+        if self.bad_lines > 0 {
+            let lines = counted(self.bad_lines, "bad line");
+            let topic = quote(&String::from_utf8_lossy(&self.bad_topic));
+            notes.push(format!(
+                "left out {lines} of line protocol, the last on {topic}"
             ));
         }
         if !self.topics.is_empty() {

@@ -22,6 +22,9 @@ use crate::session::clients::no_memory;
 /// How long a request waits while all places are taken. A dashboard sends many at once.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// The header that counts the messages which an answer with `every` has left out.
+const WITHOUT_NUMBER: &str = "Edge-Without-Number";
+
 const NO_RIGHT: &str = "the user needs the right $history/# or $last/#, besides that to the \
                         topics: edge-broker user set NAME --add --subscribe '$history/#' \
                         --subscribe '$last/#'";
@@ -61,8 +64,13 @@ impl PendingConnection<Stream> {
         } else {
             ""
         };
+        let mut headers = framing.to_owned();
+        if let Some(count) = answer.summarise().await {
+            headers += &format!("{WITHOUT_NUMBER}: {count}\r\n");
+            headers += &format!("Access-Control-Expose-Headers: {WITHOUT_NUMBER}\r\n");
+        }
         let head = Response::text(200, &"").for_origin(&request.origin);
-        let mut out = head.head_with(format.content_type(), framing).into_bytes();
+        let mut out = head.head_with(format.content_type(), &headers).into_bytes();
         while let Some(chunk) = answer.next_chunk().await.ok()? {
             if is_chunked && !chunk.is_empty() {
                 out.extend_from_slice(format!("{:x}\r\n", chunk.len()).as_bytes());

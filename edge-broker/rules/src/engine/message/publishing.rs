@@ -1,13 +1,14 @@
 //! Runs one message through a rule that publishes to MQTT.
 //!
 //! The output may switch a machine, so nothing passes unchanged here. A function that returns
-//! `None` has skipped its row, and has left the deadband as it was.
+//! a `Cause` has skipped its row, and has left the deadband as it was.
 
 use edge_site::headers::VIA;
 use routes::Partial;
 use siphasher::sip128::SipHasher13;
 
 use super::{Message, keyed};
+use crate::engine::causes::Cause;
 use crate::engine::deadband::{Comparison, KeyHash, Verdict};
 use crate::engine::key_of;
 use crate::engine::outlet::{Dating, Outlet};
@@ -15,7 +16,13 @@ use crate::engine::timers::Delay;
 use crate::expr::{Expr, Row};
 
 impl Message<'_> {
-    pub(super) fn publish_row(&mut self, outlet: &Outlet, input: &Row<'_>, is_parsed: bool) {
+    /// Works on a row. Even one that could not be `read` shows that its key is not silent.
+    pub(super) fn publish_row(
+        &mut self,
+        outlet: &Outlet,
+        input: &Row<'_>,
+        read: Result<(), Cause>,
+    ) {
         let silence = Row {
             is_silent: true,
             ..input.without_faults()
@@ -23,9 +30,9 @@ impl Message<'_> {
         let shape = self.shape;
         let restarts_timer =
             outlet.settings.delay == Delay::Silence && !shape.excludes_unread(&silence);
-        let is_selected = match is_parsed {
-            true => !shape.excludes(input),
-            false => !shape.excludes_unread(input),
+        let is_selected = match read {
+            Ok(()) => !shape.excludes(input),
+            Err(_) => !shape.excludes_unread(input),
         };
         if !restarts_timer && !is_selected {
             return;
@@ -33,25 +40,21 @@ impl Message<'_> {
         self.count_selected();
         let key = shape.key(input);
         if key.is_none() && shape.key.is_some() {
-            self.step.counts.skipped = 1;
-            return;
+            return self.skip(read.err().unwrap_or(Cause::NoKey));
         }
-        if restarts_timer
-            && self
-                .restart_silence(&keyed(&silence, key.as_deref()))
-                .is_none()
+        if restarts_timer && let Err(cause) = self.restart_silence(&keyed(&silence, key.as_deref()))
         {
-            self.step.counts.skipped = 1;
+            self.skip(cause);
         }
-        if is_selected && (!is_parsed || self.act(outlet, &keyed(input, key.as_deref())).is_none())
-        {
-            self.step.counts.skipped = 1;
+        let act = |()| self.act(outlet, &keyed(input, key.as_deref()));
+        if is_selected && let Err(cause) = read.and_then(act) {
+            self.skip(cause);
         }
     }
 
     /// Restarts the key's `silence_s` timer and updates its pending output. The timer restarts even
     /// if no output can be computed.
-    fn restart_silence(&mut self, row: &Row<'_>) -> Option<()> {
+    fn restart_silence(&mut self, row: &Row<'_>) -> Result<(), Cause> {
         let row = Row {
             payload: None,
             item: None,
@@ -66,18 +69,21 @@ impl Message<'_> {
     }
 
     /// Aggregates, suppresses, postpones or publishes a selected row.
-    fn act(&mut self, outlet: &Outlet, row: &Row<'_>) -> Option<()> {
+    fn act(&mut self, outlet: &Outlet, row: &Row<'_>) -> Result<(), Cause> {
         if self.windows.is_some() {
-            self.shape.mqtt_topic(row)?;
-            return matches!(self.reduce(row), Verdict::Unchanged).then_some(());
+            self.shape.mqtt_topic(row).ok_or(Cause::NoTopic)?;
+            return match self.reduce(row) {
+                Verdict::Unchanged => Ok(()),
+                _ => Err(self.exceeded_limit(row)),
+            };
         }
         let key = self.key_hash(row);
         if let Some(deadband) = &mut self.deadband {
-            deadband.read(key, row).then_some(())?;
+            deadband.read(key, row).ok_or(Cause::NoValue)?;
         }
         if self.is_superseded(outlet, key, row) {
             self.step.counts.superseded = 1;
-            return Some(());
+            return Ok(());
         }
         let holds = outlet.settings.delay == Delay::Hold;
         let comparison = self.compare(key, row, holds);
@@ -89,7 +95,7 @@ impl Message<'_> {
             if comparison == Comparison::Different {
                 deadband.forget(row, self.step);
             }
-            return Some(());
+            return Ok(());
         }
         if self.keeps_state(outlet) {
             self.newest.note(key, row.timestamp_ms);
@@ -118,12 +124,12 @@ impl Message<'_> {
                 let message = outlet.message([topic, payload, via], dating, self.step)?;
                 if let Some(deadband) = &mut self.deadband {
                     let fits = deadband.write(key, row.timestamp_ms, self.step, self.steps);
-                    fits.then_some(())?;
+                    fits.ok_or(Cause::KeysMax)?;
                 }
                 self.step.publish(message);
             }
         }
-        Some(())
+        Ok(())
     }
 
     /// Whether the output stands for a state, of which only the newest matters.
@@ -176,7 +182,7 @@ impl Message<'_> {
     }
 
     /// Stores the output of a row as the pending output of its key, and starts the timer.
-    fn postpone(&mut self, key: KeyHash, row: &Row<'_>) -> Option<()> {
+    fn postpone(&mut self, key: KeyHash, row: &Row<'_>) -> Result<(), Cause> {
         let [topic, payload, via] = &self.content(row)?;
         let snapshot = self
             .deadband
@@ -188,14 +194,18 @@ impl Message<'_> {
             .start(self.now, key, pending, input_topic, self.step)
     }
 
-    fn content(&self, row: &Row<'_>) -> Option<[Vec<u8>; 3]> {
-        let topic = self.shape.mqtt_topic(row)?.into_owned();
+    fn content(&self, row: &Row<'_>) -> Result<[Vec<u8>; 3], Cause> {
+        let topic = self
+            .shape
+            .mqtt_topic(row)
+            .ok_or(Cause::NoTopic)?
+            .into_owned();
         let payload = match self.select {
-            Some(select) => select.payload(row)?,
+            Some(select) => select.payload(row).ok_or(Cause::NoPayload)?,
             None => self.payload_of(row).unwrap_or_default().into(),
         };
         let via = self.view.record.header(VIA).unwrap_or_default();
-        Some([topic.into(), payload, via.to_vec()])
+        Ok([topic.into(), payload, via.to_vec()])
     }
 
     fn key_hash(&self, row: &Row<'_>) -> KeyHash {

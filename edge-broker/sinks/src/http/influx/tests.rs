@@ -16,7 +16,9 @@ fn line(mqtt_topic: Option<&str>, payload: &[u8]) -> (String, Written) {
         mqtt_topic: mqtt_topic.map(str::as_bytes),
     };
     let mut out = Vec::new();
-    let written = layout.write(&mut out, "gw7", coordinates, (payload, None));
+    let written = layout
+        .write(&mut out, "gw7", coordinates, (payload, None))
+        .written;
     (String::from_utf8(out).unwrap(), written)
 }
 
@@ -30,7 +32,7 @@ fn fields(payload: &str) -> String {
 fn a_field_has_one_type_whatever_a_sensor_says() {
     for (payload, expected) in [
         ("21.5", "value=21.5"),
-        (" +007\r\n", "value=7.0"),
+        (" +007\r\n", "value=7"),
         ("true", "value=1"),
         ("unavailable\0", r#"value_text="unavailable""#),
         ("NaN", r#"value_text="NaN""#),
@@ -121,16 +123,33 @@ fn a_payload_in_line_protocol_keeps_the_fields_tags_and_time_of_each_line() {
         let expected = format!("mqtt,site=gw7,topic=a,{expected}\n");
         assert_eq!(line(Some("a"), payload.as_bytes()), (expected, Written::Whole));
     }
-    for text in [
-        "a=1 b=2",
-        "door is open",
-        "m t=1 soon",
-        "m t=",
-        "m t=1\nno",
-        "# 5",
-    ] {
+    for text in ["a=1 b=2", "door is open", "m t=1 soon", "m t=", "# 5"] {
         assert!(fields(text).starts_with("value_text="), "{text}");
     }
     let (lines, written) = line(Some(&"a".repeat(60_000)), "m t=1\n".repeat(1000).as_bytes());
     assert!(written == Written::Shortened && lines.len() < 5 << 20);
+}
+
+#[test]
+fn a_line_keeps_a_time_within_a_month_and_no_replaced_time_overwrites_a_value() {
+    let times = |text: &str| {
+        let mut out = Vec::new();
+        let coordinates = Coordinates {
+            site: None,
+            topic: "mqtt",
+            partition: 0,
+            offset: 7,
+            timestamp_ms: 1_800_000_000_000,
+            mqtt_topic: None,
+        };
+        let (measurement, tags) = ("m".into(), Vec::new());
+        Layout { measurement, tags }.write(&mut out, "s", coordinates, (text.as_bytes(), None));
+        let out = String::from_utf8(out).unwrap();
+        let ns = |line: &str| line.rsplit(' ').next().unwrap().parse::<i64>().unwrap();
+        Vec::from_iter(out.lines().map(|it| ns(it) - 1_800_000_000_000_000_000))
+    };
+    let month_ns = 31 * 86_400 * 1_000_000_000;
+    assert_eq!(times("m t=1 1802678400\nm t=2 1802678401"), [month_ns, 7]);
+    let lines = "m,a=1,b=2 t=1 5\nm,b=2,a=1 h=1,t=2 5\nm,a=1,b=2 h=2\nm,a=1,b=2 p=1\nn t=1 6";
+    assert_eq!(times(lines), [7, 1_000_007, 2_000_007, 7, 7]);
 }
