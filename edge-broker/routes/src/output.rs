@@ -101,6 +101,11 @@ impl View<'_> {
         Some(Partial::of_value(value.unwrap_or_default()))
     }
 
+    /// Whether the record can be the last value of its MQTT topic.
+    pub fn can_be_last_value(&self) -> bool {
+        self.is_remembered() && self.partial() != Some(Partial::Late)
+    }
+
     /// The value of [`spooled_header`], if this is a rule's output that has it.
     pub fn spool_clock_behind_ms(&self) -> Option<i64> {
         self.rule()?;
