@@ -58,6 +58,9 @@ pub(crate) struct Present {
 }
 
 impl Early {
+    /// A message whose topic and payload are larger is not copied.
+    pub const MESSAGE_BYTES_MAX: usize = 48 << 10;
+
     pub(crate) fn new(site: &Site) -> Early {
         let memory = Memory {
             journal: Journal::default(),

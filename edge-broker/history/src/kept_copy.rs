@@ -52,14 +52,14 @@ fn header(name: &[u8], value: Option<&[u8]>) -> Header {
 pub(crate) fn headers_of(view: &View<'_>) -> Box<[Header]> {
     let headers = view.record.headers();
     let is_plain = |(name, _): (&[u8], _)| [TOPIC, RETAIN, CLIENT_ID, QOS].contains(&name);
-    if headers.clone().all(is_plain) {
+    if view.record.headers().all(is_plain) {
         return Box::default();
     }
     let copy = |(name, value)| header(name, value);
     if view.kind() == Kind::Published {
         return headers.skip(1).map(copy).collect();
     }
-    let named = |wanted: &'static [u8]| headers.clone().filter(move |it| it.0 == wanted);
+    let named = |wanted: &'static [u8]| headers.filter(move |it| it.0 == wanted);
     let sender = (CLIENT_ID, Some(KAFKA_SENDER));
     let restricting = named(EXPIRY_S).take(1).chain([sender]);
     restricting.chain(named(INPUT_TOPIC)).map(copy).collect()

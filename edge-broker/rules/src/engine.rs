@@ -257,7 +257,7 @@ impl Engine {
         };
         outlet.settings.retain = true;
         let mut step = Step::default();
-        if let Some(message) = outlet.message([topic, b"", b""], Dating::default(), &step) {
+        if let Ok(message) = outlet.message([topic, b"", b""], Dating::default(), &step) {
             step.publish(message);
             self.steps.push(step);
         }

@@ -1,7 +1,7 @@
 //! Follows what subscribers get ahead of the log, for a feed of last values.
 //!
-//! A feed that cannot keep up with the journal goes on with the log alone, which drops nothing. It
-//! returns to the journal when its topics have been quiet for long enough to be committed.
+//! A feed that cannot keep up with the journal goes on with the log alone, which drops nothing. Each
+//! topic returns to the journal once the log has brought what was left to it.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -11,15 +11,16 @@ use edge_site::{SpoolWatch, SpooledProposal};
 use smol::future::FutureExt;
 
 use super::frames::{Convert, New, digest, stored};
-use super::merge::{Digest, Merge, Stored};
-use crate::early::journal::Mark;
+use super::merge::{Digest, LARGE, Merge, Stored};
+use crate::early::journal::{Entry, Mark};
 use crate::early::spool::{self, Progress};
 use crate::early::{Noted, is_wanted};
 use crate::{Filter, Found, History};
 
 /// A feed that is behind by more of its messages has not kept up.
 const NOTED_MAX: usize = 4096;
-const QUIET_MIN: Duration = Duration::from_secs(3);
+/// What it has missed then is committed within this time.
+const COMMITTED_WITHIN: Duration = Duration::from_secs(3);
 /// The messages of other topics wake a feed at most this often.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -29,6 +30,8 @@ pub(super) struct Unlogged<T> {
     pub topic: Bytes,
     message: Option<T>,
     stored: Stored,
+    /// Whether it is left to the log.
+    is_skipped: bool,
 }
 
 pub(super) struct Ahead {
@@ -52,7 +55,7 @@ impl Ahead {
         for entry in noted.entries().filter(|it| filter.matches(it.topic)) {
             let value = noted.value_of(entry);
             if let Some(digest) = value.and_then(|it| it.visit(|found| Some(digest(found)))) {
-                merge.handle_early(&Bytes::copy_from_slice(entry.topic), digest, 0);
+                merge.handle_early(&Bytes::copy_from_slice(entry.topic), digest, true, 0);
             }
         }
         Ahead {
@@ -88,18 +91,29 @@ impl Ahead {
         if wanted.is_empty() && self.next_entry > noted.numbers.start {
             self.looks_at = now + LOOK_INTERVAL;
         }
-        has_missed |= wanted.len() > NOTED_MAX || wanted.iter().any(|it| it.parts.is_empty());
-        if has_missed || !wanted.is_empty() && (now < self.behind_until || self.merge.is_full()) {
-            self.behind_until = now + QUIET_MIN;
+        has_missed |= wanted.len() > NOTED_MAX || !wanted.is_empty() && self.merge.is_full();
+        if has_missed {
+            self.behind_until = now + COMMITTED_WITHIN;
             self.looks_at = now + LOOK_INTERVAL;
-            // The log makes up for them, unless the disk takes nothing.
-            wanted.retain(|_| noted.is_disk_failing);
         }
-        wanted.retain(|it| is_wanted(it.topic, &self.filter, &routes));
-        let unlogged = wanted.into_iter().filter_map(|entry| {
-            (noted.value_of(entry)?).visit(|found| Some(Unlogged::of(found, entry.after, convert)))
-        });
-        unlogged.collect()
+        // The log makes up for what is skipped, unless the disk takes nothing.
+        let may_skip = !noted.is_disk_failing;
+        wanted.retain(|it| !(has_missed && may_skip) && is_wanted(it.topic, &self.filter, &routes));
+        let mut all = Vec::new();
+        for entry in wanted {
+            let of = |found: &Found<'_>| Some(Unlogged::of(found, entry.after, convert));
+            let one = match noted.value_of(entry) {
+                Some(value) => value.visit(of),
+                None => (may_skip && entry.parts.is_empty()).then(|| Unlogged::large(entry)),
+            };
+            let Some(mut one) = one else { continue };
+            one.is_skipped |= may_skip && now < self.behind_until;
+            if !may_skip {
+                self.merge.forget_skipped(&one.topic);
+            }
+            all.push(one);
+        }
+        all
     }
 
     /// Reads the next proposals of the spool. Returns `None` if it has not grown, and otherwise
@@ -138,7 +152,8 @@ impl Ahead {
 
     /// The message to send of an entry of the journal.
     pub fn merge_noted<T>(&mut self, one: Unlogged<T>) -> Option<T> {
-        let is_new = (self.merge).handle_early(&one.topic, one.stored.digest, self.now_ms());
+        let (digest, now_ms) = (one.stored.digest, self.now_ms());
+        let is_new = (self.merge).handle_early(&one.topic, digest, !one.is_skipped, now_ms);
         one.message.filter(|_| is_new)
     }
 
@@ -188,6 +203,22 @@ impl<T> Unlogged<T> {
             topic: Bytes::copy_from_slice(found.mqtt_topic()),
             message: convert(found),
             stored: stored(found),
+            is_skipped: false,
+        }
+    }
+
+    fn large(entry: Entry<'_>) -> Unlogged<T> {
+        let stored = Stored {
+            digest: LARGE,
+            was_live: true,
+            is_outdated: false,
+        };
+        Unlogged {
+            after: entry.after,
+            topic: Bytes::copy_from_slice(entry.topic),
+            message: None,
+            stored,
+            is_skipped: true,
         }
     }
 }

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, Recency};
 use rustc_hash::FxBuildHasher;
 
-use super::merge::{Digest, Stored};
+use super::merge::{Digest, LARGE, Stored};
 use crate::early::value::is_spoolable;
 use crate::selection::{Tally, batch_bytes, everywhere};
-use crate::{Direction, Filter, Found, History, Selection, Stopping, go_on_if};
+use crate::{Direction, Early, Filter, Found, History, Selection, Stopping, go_on_if};
 
 /// How much of the new frames is read at once.
 const READ_BYTES: usize = 64 << 10;
@@ -40,6 +40,9 @@ pub(super) struct New<T> {
 }
 
 pub(super) fn digest(found: &Found<'_>) -> Digest {
+    if found.mqtt_topic().len() + found.payload().len() > Early::MESSAGE_BYTES_MAX {
+        return LARGE;
+    }
     FxBuildHasher.hash_one((found.view.sender(), found.payload()))
 }
 

@@ -27,7 +27,10 @@ const LOGGED_MS_MAX: u64 = 2000;
 /// Identifies a message among those of its topic, by its sender and its payload.
 pub(super) type Digest = u64;
 
-/// The messages that were sent, and have not been met again, each with its time.
+/// Stands for any message that is too large for the journal.
+pub(super) const LARGE: Digest = 0;
+
+/// The messages that were met once, and not yet again, each with its time.
 #[derive(Default)]
 struct Unmatched(VecDeque<(Digest, u64)>);
 
@@ -48,6 +51,8 @@ impl Unmatched {
 struct Track {
     early: Unmatched,
     logged: Unmatched,
+    /// The messages from memory that are left to the log. No later one may overtake them.
+    skipped: Unmatched,
     /// What was sent last.
     last: Digest,
     needs_check: bool,
@@ -55,7 +60,7 @@ struct Track {
 
 impl Track {
     fn digest_count(&self) -> usize {
-        self.early.0.len() + self.logged.0.len()
+        self.early.0.len() + self.logged.0.len() + self.skipped.0.len()
     }
 }
 
@@ -94,18 +99,34 @@ impl Merge {
         self.topics.len() >= TOPICS_MAX || self.digest_count >= DIGESTS_MAX
     }
 
-    pub fn handle_early(&mut self, topic: &Bytes, digest: Digest, now_ms: u64) -> bool {
-        let has_room = !self.is_full();
+    /// Takes a message from memory. Unless it `may_be_sent`, it is left to the log.
+    pub fn handle_early(
+        &mut self,
+        topic: &Bytes,
+        digest: Digest,
+        may_be_sent: bool,
+        now_ms: u64,
+    ) -> bool {
+        let noted = (!self.is_full()).then_some((digest, now_ms));
         let change = |track: &mut Track| {
             if track.logged.pass(digest) {
                 return false;
             }
             track.logged.0.clear();
-            track.early.0.extend(has_room.then_some((digest, now_ms)));
+            if !may_be_sent || !track.skipped.0.is_empty() {
+                track.skipped.0.extend(noted);
+                return false;
+            }
+            track.early.0.extend(noted);
             track.last = digest;
             true
         };
-        self.change(topic, change).unwrap_or(true)
+        self.change(topic, change).unwrap_or(may_be_sent)
+    }
+
+    /// Records that the log will not bring what was left to it.
+    pub fn forget_skipped(&mut self, topic: &Bytes) {
+        self.change(topic, |track| track.skipped.0.clear());
     }
 
     /// Takes a message of the log that was not in the spool.
@@ -119,6 +140,8 @@ impl Merge {
                 track.needs_check |= message.is_outdated;
                 return false;
             }
+            let was_skipped = message.was_live && track.skipped.pass(message.digest);
+            let is_expected = is_expected && !was_skipped;
             if !message.is_outdated {
                 track.needs_check |= !track.early.0.is_empty();
                 (track.logged.0).extend(is_expected.then_some((message.digest, now_ms)));
@@ -157,6 +180,7 @@ impl Merge {
         let mut checks = HashMap::new();
         self.topics.retain(|topic, track| {
             track.early.expire(now_ms, EARLY_MS_MAX);
+            track.skipped.expire(now_ms, EARLY_MS_MAX);
             track.logged.expire(now_ms, LOGGED_MS_MAX);
             if track.needs_check && track.early.0.is_empty() && is_spool_logged {
                 track.needs_check = false;
@@ -187,7 +211,8 @@ mod tests {
     const GATE: Bytes = Bytes::from_static(b"gate");
 
     /// Plays steps such as `m1` (from memory), `s1` (spool), `l1` (log, QoS 0), `a1` (log, QoS 1),
-    /// `o1` (log, outdated) and `u1` (log, after the spool). Returns what is sent, and the check.
+    /// `o1` (log, outdated), `u1` (log, after the spool) and `x1` (from memory, but left to the
+    /// log). Returns what is sent, and the check.
     fn play(steps: &str) -> (Vec<Digest>, Option<Digest>) {
         let (mut merge, mut sent) = (Merge::default(), Vec::new());
         for step in steps.split(' ') {
@@ -198,7 +223,7 @@ mod tests {
                 is_outdated: kind == "o",
             };
             let is_sent = match kind {
-                "m" => merge.handle_early(&GATE, digest, 0),
+                "m" | "x" => merge.handle_early(&GATE, digest, kind == "m", 0),
                 "s" => merge.handle_spooled(&GATE, message, 0),
                 "u" => merge.handle_unspooled(&GATE, message),
                 _ => merge.handle_logged(&GATE, message, 0),
@@ -223,6 +248,11 @@ mod tests {
         assert_eq!(play("m1 a2 l1"), (vec![1, 2], Some(2)));
         assert_eq!(play("a2 m1 o1"), (vec![2, 1], Some(1)));
         assert_eq!(play("s1 a2 u1"), (vec![1, 2], Some(2)));
+    }
+
+    #[test]
+    fn no_message_overtakes_one_that_is_left_to_the_log() {
+        assert_eq!(play("m1 x2 m3 l1 l2 l3 m4"), (vec![1, 2, 3, 4], None));
     }
 
     #[test]

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use history::{History, Mark};
+use history::{Early, History, Mark};
 
 use crate::codec::packet::Publish;
-use crate::message::{AsRecord, travels_via_log};
+use crate::message::AsRecord;
 use crate::spool::Spool;
 
 #[derive(Clone)]
@@ -29,8 +29,7 @@ impl EarlyValues {
             proposal: self.spool.dispatched(),
         };
         let write = |to: &mut Vec<u8>| {
-            // What is too large to be relayed is not copied here either.
-            if !travels_via_log(false, &publish.topic, &publish.payload) {
+            if publish.topic.len() + publish.payload.len() <= Early::MESSAGE_BYTES_MAX {
                 AsRecord::of_client(publish, b"", client_id).parts().put(to);
             }
         };
