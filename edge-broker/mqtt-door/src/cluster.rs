@@ -26,6 +26,7 @@ use base::{lock, within};
 use bytes::Bytes;
 use edge_site::state::{ClientChange, DeliveryChange, SessionMove, State};
 use edge_site::{AppendRequest, Change};
+use smol::Task;
 
 use self::absence::Absence;
 pub(crate) use self::claim::{Arrival, Claimed};
@@ -127,20 +128,24 @@ async fn settle_will(
     hub.wills.keep(client_id, None).await;
 }
 
-/// Sends the deferred wills of clients that have not come back. Runs once a second.
-pub(crate) fn send_deferred_wills(hub: &Arc<Hub>) {
-    for (client_id, will, seen) in hub.wills.take_deferred() {
+/// Sends the deferred wills of clients that have not come back. Runs once a second, and at a stop.
+pub(crate) fn send_deferred_wills(hub: &Arc<Hub>, is_stop: bool) -> Vec<Task<()>> {
+    let send = |(client_id, will, seen)| {
         let hub = hub.clone();
-        let send = async move {
+        base::spawn(async move {
             let is_unclaimed = hub.sessions.claimed(&client_id).await.0 <= seen;
             if is_unclaimed && !hub.clients.is_served(&client_id) {
                 send_deferred_will(&hub, will, &client_id).await;
             } else if !hub.clients.is_connected(&client_id) {
                 hub.wills.forget(&client_id);
             }
-        };
-        base::spawn(send).detach();
-    }
+        })
+    };
+    hub.wills
+        .take_deferred(is_stop)
+        .into_iter()
+        .map(send)
+        .collect()
 }
 
 async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends: bool) {

@@ -63,6 +63,7 @@ use edge_site::{Refused, Site, TopicError};
 use smol::Task;
 use smol::channel::{Receiver, Sender};
 use smol::future::Boxed;
+use smol::stream::StreamExt;
 
 pub use admin::{ClientOrder, Concerned, Listed, StoredMessage, TakenOver};
 pub use config::{BrokerConfig, ListenerConfig, MqttConfig, NotPermitted, WhenDiskFails};
@@ -322,7 +323,8 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         for (client_id, will) in wills {
             base::spawn(send_due_will(hub.clone(), client_id, will)).detach();
         }
-        cluster::send_deferred_wills(&hub);
+        let deferred = cluster::send_deferred_wills(&hub, false);
+        deferred.into_iter().for_each(Task::detach);
         publish::correction::correct_subscribers(&hub);
     }
 }
@@ -556,6 +558,8 @@ impl Broker {
         doors.iter().for_each(|door| door.pending().clear());
         // Nothing is ever sent on this channel. It closes when the last connection has ended.
         within(STOP_TIMEOUT, self.all_gone.recv()).await;
+        let wills = smol::stream::iter(cluster::send_deferred_wills(&self.hub, true));
+        within(STOP_TIMEOUT, wills.then(|sent| sent).last()).await;
         self.hub.presence.change(presence::Table::handle_stop);
         let presence = lock(&self.presence).take();
         if let Some(presence) = presence {

@@ -57,10 +57,12 @@ impl Wills {
         lock(&self.deferred).remove(client_id);
     }
 
-    /// Takes the deferred wills that are due, each with its client and its frame.
-    pub(crate) fn take_deferred(&self) -> Vec<(Bytes, Will, u64)> {
+    /// Takes the deferred wills that are due, each with its client and its frame. At a stop, those
+    /// without a delay are due, because the log may lack them.
+    pub(crate) fn take_deferred(&self, is_stop: bool) -> Vec<(Bytes, Will, u64)> {
         let (now_ms, mut deferred) = (self.monitor.now_ms(), lock(&self.deferred));
-        let due = deferred.extract_if(|_, one| one.due_ms <= now_ms);
+        let due =
+            deferred.extract_if(|_, it| it.due_ms <= now_ms || is_stop && it.will.delay_s == 0);
         due.map(|(id, one)| (id, one.will, one.seen)).collect()
     }
 }
