@@ -8,7 +8,7 @@ pub fn rule_reasons(counts: &Counts) -> Vec<String> {
     let with = |outcome| move |(count, cause)| (count, outcome, cause);
     let passed = counts.unreadable_by.occurred();
     let passed = passed.chain([(counts.without_room, "more keys than keys_max")]);
-    let late = "late from a gateway's spool, after a newer reading";
+    let late = "late from a spool or a window, after a newer reading";
     let skipped = counts.skipped_by.occurred();
     let skipped = skipped.chain([(counts.superseded, late)]);
     let old = "older than expiry_s, or dated by a wrong clock";

@@ -23,6 +23,8 @@ const REPEATED_STEPS_MAX: f64 = 1000.0;
 const FADING: f64 = 0.9;
 /// The highest reading that counts at once as the first after zeros, while no step is known.
 const FIRST_READING_MAX: f64 = 10.0;
+/// A higher total that comes from 0 in one step is more likely a register or an error value.
+const BATCH_MAX: f64 = 1000.0;
 
 /// Turns the readings of a counter into its growth. This type is part of the stored format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -48,6 +50,8 @@ pub struct Evidence {
     /// The reading at which the counter began or was reset, as long as no step shows its scale.
     unproven: f64,
     last_fall: Option<Fall>,
+    /// The highest total from which the counter was reset.
+    peak: f64,
 }
 
 /// A fall that has lasted. The counter may still jump back.
@@ -57,6 +61,8 @@ struct Fall {
     until: f64,
     /// The part of a jump back that is no growth, or has been counted already.
     depth: f64,
+    /// The reading after it. A further fall from there is a part of this one.
+    floor: f64,
 }
 
 impl Counter {
@@ -81,7 +87,13 @@ impl Counter {
 
     fn has_likely_leap(&self, level: f64) -> bool {
         let likely = 0.0..=self.pace() * LIKELY_STEPS_MAX;
-        (self.evidence.waiting).is_some_and(|it| likely.contains(&(it - level)))
+        let is_likely = |it: f64| likely.contains(&(it - level)) || it > level && self.has_seen(it);
+        self.evidence.waiting.is_some_and(is_likely)
+    }
+
+    /// Whether the counter has had a total of about this size before.
+    fn has_seen(&self, reading: f64) -> bool {
+        reading <= self.evidence.peak * 2.0
     }
 
     /// Accepts or drops the reading that waits, and returns what it adds.
@@ -98,7 +110,8 @@ impl Counter {
             is_fall(level, next) && next >= 0.0
         } else {
             let is_stuck = further == 0.0 && leap > self.pace() * REPEATED_STEPS_MAX;
-            precedes_reset || (-leap / 10.0..=leap * 2.0).contains(&further) && !is_stuck
+            let is_error = is_stuck && !self.has_seen(waiting);
+            precedes_reset || (-leap / 10.0..=leap * 2.0).contains(&further) && !is_error
         };
         if !lasts {
             0.0
@@ -113,6 +126,9 @@ impl Counter {
     fn judge(&mut self, reading: f64) -> f64 {
         let level = self.level.unwrap_or(reading);
         let (growth, pace) = (reading - level, self.pace());
+        if let Some(growth) = self.count_batch(level, reading) {
+            return growth;
+        }
         // A rain gauge that is reset each day may be back at its old reading with one step.
         // A meter whose source sent zeros for a while is back with a leap of its whole register.
         let has_restarted = self.zeros > 1 && reading <= self.step * USUAL_STEPS_MAX;
@@ -134,22 +150,41 @@ impl Counter {
         }
     }
 
+    /// Counts a total that goes from 0 to its end in one step, as that of a dosing pump does. An
+    /// idle meter behind a failing source does the same, so equal totals count from the third on.
+    fn count_batch(&mut self, level: f64, reading: f64) -> Option<f64> {
+        let unproven = self.evidence.unproven;
+        let is_alike = (level / 10.0..=level * 10.0).contains(&reading);
+        let is_batch = is_alike && level.max(reading) <= BATCH_MAX;
+        if self.zeros < 2 || self.pace() > 0.0 || unproven == 0.0 || !is_batch {
+            return None;
+        }
+        if is_fall(level.max(reading), level.min(reading)) || unproven > level * 1.5 {
+            return Some(unproven + self.fall(level, reading));
+        }
+        (reading == level).then(|| {
+            (self.zeros, self.evidence.unproven) = (0, unproven + reading);
+            0.0
+        })
+    }
+
     /// Moves the level up to a reading, and returns what that adds.
     fn rise(&mut self, level: f64, reading: f64) -> f64 {
         self.level = Some(reading);
         self.zeros = 0;
         let growth = reading - level;
         let is_unusual = growth > self.pace() * USUAL_STEPS_MAX;
-        let is_undone = |it: &mut Fall| is_unusual && !is_fall(it.depth, growth);
+        let is_back = |it: &Fall| !is_fall(it.depth, growth) && growth <= it.depth * 2.0;
+        let is_undone = |it: &mut Fall| is_unusual && is_back(it);
         if let Some(fall) = self.evidence.last_fall.take_if(is_undone) {
-            self.evidence.unproven = 0.0;
+            (self.evidence.unproven, self.evidence.peak) = (0.0, 0.0);
             if !is_fall(level + fall.depth, reading) {
                 self.level = Some(reading.max(level + fall.depth));
             }
             return (growth - fall.depth).max(0.0);
         }
         self.evidence.last_fall.take_if(|it| reading >= it.until);
-        let is_from_nothing = level >= 0.0 && reading > level * LIKELY_STEPS_MAX;
+        let is_from_nothing = reading > level.abs() * LIKELY_STEPS_MAX;
         if self.pace() == 0.0 && is_from_nothing && reading > FIRST_READING_MAX {
             // The source may have had no value so far, and now shows the whole register.
             self.evidence.unproven = growth;
@@ -175,10 +210,19 @@ impl Counter {
         self.evidence.unproven = if may_be_reset { reading.max(0.0) } else { 0.0 };
         // A gauge that was reset from a low reading may well get that far with one step.
         let is_shallow = is_reset && level <= pace * LIKELY_STEPS_MAX;
-        self.evidence.last_fall = Some(Fall {
+        let mut fall = Fall {
             until: if is_shallow { reading } else { level },
             depth: level - reading + growth,
-        });
+            floor: reading,
+        };
+        if let Some(earlier) = self.evidence.last_fall.filter(|it| level <= it.floor) {
+            fall.until = fall.until.max(earlier.until);
+            fall.depth += earlier.depth;
+        }
+        self.evidence.last_fall = Some(fall);
+        if growth > 0.0 && pace > 0.0 {
+            self.evidence.peak = self.evidence.peak.max(level);
+        }
         if growth > 0.0 {
             self.note_step(growth);
         }

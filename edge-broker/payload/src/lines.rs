@@ -33,13 +33,13 @@ pub struct Point<'t> {
 }
 
 impl Point<'_> {
-    /// Whether this is a text such as `temp=21.5 hum=40`. As a line, it would have a new
+    /// Whether this is a text such as `temp=21.5C hum=40`. As a line, it would have a new
     /// measurement for each reading.
     fn is_pairs(&self) -> bool {
         let value = self.measurement.split_once('=').map(|it| it.1);
-        self.tags.is_empty()
-            && self.timestamp.is_none()
-            && value.and_then(Scalar::of_digits).is_some()
+        let digits = value.map(|it| it.trim_start_matches(['+', '-', '.']));
+        self.timestamp.is_none()
+            && digits.is_some_and(|it| it.starts_with(|first: char| first.is_ascii_digit()))
     }
 }
 

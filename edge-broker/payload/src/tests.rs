@@ -158,8 +158,10 @@ fn a_bad_line_costs_no_other() {
         ("a t=\nb t=1\n\n# c\nd t=1 soon\ne t=1", Some("- b - e")),
         ("a s=\"open\nb t=1\nc s=\"x\"", Some("- b c")),
         ("a s=\"two\nlines\"\nb t=1", Some("a b")),
-        ("a=b t=1\nc=1,d=e t=1\nf=1 t=1 5", Some("a=b c=1 f=1")),
+        ("a=b t=1\nc=x,d=e t=1\nf=1 t=1 5", Some("a=b c=x f=1")),
         ("temp=21.5 hum=40", None),
+        ("T=-21.5C H=40", None),
+        ("temp=21.5,hum=40 p=1000", None),
         ("door is open\nand x=", None),
     ] {
         assert_eq!(names(text).as_deref(), expected, "{text}");

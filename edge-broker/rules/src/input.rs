@@ -43,6 +43,7 @@ pub struct Source {
 pub struct Needs {
     mqtt_topics: Option<Topics>,
     latest: Vec<Affixes>,
+    reads_text: bool,
     births: bool,
 }
 
@@ -51,6 +52,7 @@ impl Needs {
         Needs {
             mqtt_topics: rule.shape.topics.clone(),
             latest: rule.needs.latest.clone(),
+            reads_text: rule.shape.reads_text,
             births: rule.shape.decodes_sparkplug,
         }
     }
@@ -101,7 +103,8 @@ impl Source {
         };
         if has_latest {
             let start = (source.topic.id, source.first_frame().await?);
-            let cache = LastValueCache::load(history, needs.latest, start).await?;
+            let wanted = (needs.latest, needs.reads_text);
+            let cache = LastValueCache::load(history, wanted, start).await?;
             source.last_values = Some(Box::new(cache));
         }
         Ok(source)

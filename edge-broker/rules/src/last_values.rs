@@ -43,7 +43,7 @@ impl LastValueCache {
     /// Loads the values as they were before the first frame of the input.
     pub async fn load(
         history: &History,
-        topics: Vec<Affixes>,
+        (topics, reads_text): (Vec<Affixes>, bool),
         (from, first_frame): (TopicId, u64),
     ) -> Result<LastValueCache, ReadError> {
         let filter = Filter::new(move |topic| topics.iter().any(|it| it.matches(topic)));
@@ -52,7 +52,7 @@ impl LastValueCache {
             from,
             updates: history.updates(filter.clone(), first_frame),
             pending: VecDeque::new(),
-            table: Mutex::new(Table::new(0)),
+            table: Mutex::new(Table::new(reads_text)),
             position: LogPosition::start_of(first_frame),
             held: Held::of(history.site().memory().kept()),
         };
@@ -151,7 +151,7 @@ impl LastValues for LastValueCache {
         let (mut table, before) = (lock(&self.table), order(self.position, 1));
         match table.get(topic, before) {
             Answer::Known(value) => value,
-            Answer::TooNew => table::parse(&self.search_log(topic)?),
+            Answer::TooNew => table::parse(&self.search_log(topic)?, table.reads_text),
             Answer::Evicted => {
                 let found = self.search_log(topic).map(|it| (order(it.position, 0), it));
                 table.insert(Bytes::copy_from_slice(topic.as_bytes()), found);

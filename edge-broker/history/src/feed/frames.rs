@@ -9,7 +9,7 @@ use bytes::Bytes;
 use edge_site::{CommittedFrame, FrameReadError, FrameReader, LogPosition, Recency};
 use rustc_hash::FxBuildHasher;
 
-use super::merge::{Digest, LARGE, Stored};
+use super::merge::{Digest, LARGE, SENDER_BITS, Stored};
 use crate::early::value::is_spoolable;
 use crate::selection::{Tally, batch_bytes, everywhere};
 use crate::{Direction, Early, Filter, Found, History, Selection, Stopping, go_on_if};
@@ -43,7 +43,8 @@ pub(super) fn digest(found: &Found<'_>) -> Digest {
     if found.mqtt_topic().len() + found.payload().len() > Early::MESSAGE_BYTES_MAX {
         return LARGE;
     }
-    FxBuildHasher.hash_one((found.view.sender(), found.payload()))
+    let sender = FxBuildHasher.hash_one(found.view.sender());
+    sender & SENDER_BITS | FxBuildHasher.hash_one(found.payload()) & !SENDER_BITS
 }
 
 pub(super) fn stored(found: &Found<'_>) -> Stored {

@@ -27,6 +27,9 @@ const LOGGED_MS_MAX: u64 = 2000;
 /// Identifies a message among those of its topic, by its sender and its payload.
 pub(super) type Digest = u64;
 
+/// The bits of a digest that stand for the sender.
+pub(super) const SENDER_BITS: Digest = 0xffff << 48;
+
 /// Stands for any message that is too large for the journal.
 pub(super) const LARGE: Digest = 0;
 
@@ -35,10 +38,19 @@ pub(super) const LARGE: Digest = 0;
 struct Unmatched(VecDeque<(Digest, u64)>);
 
 impl Unmatched {
-    /// Forgets a message and all before it. Returns false if it is not among them.
+    /// Forgets a message and the earlier ones of its sender. Those of others may still come from
+    /// another gateway. Returns false if the message is not among them.
     fn pass(&mut self, digest: Digest) -> bool {
-        let at = self.0.iter().position(|it| it.0 == digest);
-        at.map(|at| self.0.drain(..=at)).is_some()
+        let Some(at) = self.0.iter().position(|it| it.0 == digest) else {
+            return false;
+        };
+        let is_of_other = |it: &(Digest, u64)| (it.0 ^ digest) & SENDER_BITS != 0;
+        let others = Vec::from_iter(self.0.drain(..=at).filter(is_of_other));
+        others
+            .into_iter()
+            .rev()
+            .for_each(|it| self.0.push_front(it));
+        true
     }
 
     fn expire(&mut self, now_ms: u64, age_ms_max: u64) {

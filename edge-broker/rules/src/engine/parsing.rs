@@ -48,15 +48,15 @@ pub fn plain_text<'b>(bytes: &'b [u8], parsed: &Result<Tree, Cause>) -> Option<&
     payload::text(bytes).filter(|text| !text.starts_with('{'))
 }
 
-/// The value that `latest` gives for a payload. It has no `plain_text` to go by, so `09.5` is a
-/// number, and the badge `0042` a text.
-pub fn parse_last_value(bytes: &[u8]) -> Option<Json> {
+/// The value that `latest` gives for a payload. With `reads_text`, it reads as the rule's input
+/// does. Otherwise `09.5` is a number, and the badge `0042` a text.
+pub fn parse_last_value(bytes: &[u8], reads_text: bool) -> Option<Json> {
     let parsed = parse(bytes, None);
     let text = plain_text(bytes, &parsed);
     let is_badge = |text: &str| text.bytes().all(|it| it.is_ascii_digit());
     match (parsed.ok().map(Tree::into_json), text) {
         (None | Some(Json::Null), Some(text)) => Some(text.into()),
-        (_, Some(text)) if is_badge(text) => Some(text.into()),
+        (_, Some(text)) if reads_text || is_badge(text) => Some(text.into()),
         (json, _) => json,
     }
 }
@@ -78,8 +78,12 @@ mod tests {
             (" ON\0", json!("ON")),
             (r#"{"t":.5,"h":nan}"#, json!({ "t": 0.5, "h": null })),
         ] {
-            assert_eq!(parse_last_value(payload.as_bytes()), Some(expected));
+            assert_eq!(parse_last_value(payload.as_bytes(), false), Some(expected));
         }
-        assert_eq!([&b""[..], b"{"].map(parse_last_value), [None, None]);
+        assert_eq!(
+            [&b""[..], b"{"].map(|it| parse_last_value(it, false)),
+            [None, None]
+        );
+        assert_eq!(parse_last_value(b"+4917", true), Some(json!("+4917")));
     }
 }

@@ -24,6 +24,8 @@ pub struct Table {
     is_complete: bool,
     pub bytes: usize,
     pub bytes_max: usize,
+    /// The rule's `plain_text`.
+    pub reads_text: bool,
 }
 
 struct Entry {
@@ -45,12 +47,13 @@ pub enum Answer {
 }
 
 impl Table {
-    pub fn new(bytes_max: usize) -> Table {
+    pub fn new(reads_text: bool) -> Table {
         Table {
             entries: HashMap::new(),
             is_complete: true,
             bytes: 0,
-            bytes_max,
+            bytes_max: 0,
+            reads_text,
         }
     }
 
@@ -97,7 +100,7 @@ impl Table {
         } else if let Some(value) = &entry.parsed {
             return Answer::Known(value.clone());
         }
-        let value = parse(update);
+        let value = parse(update, self.reads_text);
         let bytes = value.as_ref().map_or(0, |it| memory_of(&it.json));
         entry.parsed = Some(value.clone());
         entry.bytes += bytes;
@@ -122,9 +125,9 @@ impl Table {
 }
 
 /// A payload that is not JSON, such as `ON`, is a text.
-pub fn parse(update: &Update) -> Option<Arc<LastValue>> {
+pub fn parse(update: &Update, reads_text: bool) -> Option<Arc<LastValue>> {
     Some(Arc::new(LastValue {
-        json: parse_last_value(&update.payload)?,
+        json: parse_last_value(&update.payload, reads_text)?,
         arrival_ms: update.arrival_ms,
         expiry_s: update.expiry_s,
     }))

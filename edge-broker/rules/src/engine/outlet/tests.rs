@@ -131,6 +131,18 @@ fn a_row_from_a_clock_that_was_ahead_makes_no_other_late() {
 }
 
 #[test]
+fn a_reading_with_an_own_time_in_the_future_makes_no_punctual_one_late() {
+    let config = RuleConfig {
+        timestamp: "timestamp + (payload - 21) * 10000".into(),
+        ..bare(peaks(), "max(payload)")
+    };
+    let input = readings(&[("a", 0, 95), ("a", 1, 21)]);
+    let step = run(&config, &input, 0);
+    let punctual = step.messages.iter().find(|it| it.payload == "21");
+    assert!(punctual.unwrap().retain);
+}
+
+#[test]
 fn a_second_rule_publishes_rows_with_their_times_and_marks() {
     let input = readings(&[("a", 30, 95), ("a", 1, 21), ("a", 45, 96)]);
     let rows = run(&peaks(), &input, 0).records.into_iter();

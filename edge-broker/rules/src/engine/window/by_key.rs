@@ -289,7 +289,8 @@ impl ByKey {
         // Offsets jump where the log has gone back to an earlier state, as in a restore.
         let next = self.next.get(&extent.partition).copied().unwrap_or(0);
         extent.is_partial |= next - extent.first >= INCARNATION_JUMP;
-        let is_late = (self.tracks.get(&hash)).is_some_and(|it| it.is_for_stragglers);
+        let is_straggler = (self.tracks.get(&hash)).is_some_and(|it| it.is_for_stragglers);
+        let is_late = is_straggler && !self.is_only_behind_future(hash, &extent);
         let mut row = self.settings.row((extent, is_late), &key, &group);
         if self.has_own_times && check_own_time(extent.start_ms, extent.last_ms).is_ok() {
             row.timestamp_ms = extent.last_ms;
@@ -298,10 +299,20 @@ impl ByKey {
         let quiet_at_ms = extent.last_ms.saturating_add_unsigned(self.quiet_ms());
         let due_ms = self.settings.end_ms(&extent).max(quiet_at_ms);
         self.settings.write(row, (extent, due_ms), step);
-        if is_late {
+        if is_straggler {
             self.tracks.remove(&hash);
         }
         step.remember(hash, self.encode(hash, None));
+    }
+
+    /// Whether a window of stragglers was on time, and its key has gone on to a period that had not
+    /// begun. That is from a wrong clock, and proves nothing.
+    fn is_only_behind_future(&self, hash: KeyHash, extent: &Extent) -> bool {
+        let track = self.tracks.get(&hash.map(|byte| !byte));
+        let newest = track.and_then(|it| Some(self.settings.periods.around(it.newest_ms?)));
+        let end_ms = self.settings.end_ms(extent);
+        newest.is_some_and(|it| it.start > extent.last_ms)
+            && extent.last_ms < end_ms.saturating_add_unsigned(self.quiet_ms())
     }
 }
 
