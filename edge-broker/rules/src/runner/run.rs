@@ -459,6 +459,8 @@ fn keeps_windows(earlier: &RuleConfig, new: &RuleConfig) -> bool {
     let adjusted = RuleConfig {
         to: new.to.clone(),
         filter: new.filter.clone(),
+        // The stored configuration spells its default out.
+        expiry_s: new.expiry_s,
         keys_max: new.keys_max,
         start: new.start,
         ..earlier.clone()
@@ -475,4 +477,22 @@ fn unsaved_bytes_max(site: &Site, from: &Topic) -> u64 {
         .wanted_bytes()
         .min(retention_bytes)
         / 4
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_that_publishes_keeps_its_windows_under_its_own_stored_configuration() {
+        let config = RuleConfig {
+            window_s: 28_800,
+            select: "increase(payload.kwh) AS kwh".into(),
+            publish: "'energy'".into(),
+            retain: true,
+            ..RuleConfig::default()
+        };
+        let stored = serde_json::from_value(config.to_stored_json()).unwrap();
+        assert!(keeps_windows(&stored, &config));
+    }
 }
