@@ -17,6 +17,10 @@ const SILENT_MAX: Duration = Duration::from_secs(2);
 /// Messages are written again in appends of about this size.
 const COPIES_BYTES_MAX: usize = 128 << 10;
 
+/// A copy names no gateway, so it could displace the next message of its own gateway if both have
+/// nearly the same date. That one is in the log after this time, unless its gateway is cut off.
+const SETTLED_MS: u64 = 5000;
+
 impl Retained {
     /// Updates the estimate of the site time from a frame's time, which excludes backward clock
     /// steps. The estimate can only advance.
@@ -107,7 +111,12 @@ impl Retained {
         let Some(partition) = self.topic().map(|log| log.partition(0)) else {
             return false;
         };
-        let topics: Vec<_> = self.index().superseded.iter().take(256).cloned().collect();
+        let topics: Vec<_> = {
+            let (index, now_ms) = (self.index(), self.site_ms());
+            let age_ms = |it| now_ms.abs_diff(index.newest(it).unwrap_or_default().2.site_ms);
+            let settled = index.superseded.iter().filter(|it| age_ms(it) > SETTLED_MS);
+            settled.take(256).cloned().collect()
+        };
         let mut request = AppendRequest::batches(Vec::new(), AckLevel::Disk);
         for topic in topics {
             // A large message goes by itself, in the next append.
