@@ -63,6 +63,8 @@ struct Fall {
     depth: f64,
     /// The reading after it. A further fall from there is a part of this one.
     floor: f64,
+    /// If it has followed zeros, the number of steps that will still show it to be a true reset.
+    steps_left: Option<u8>,
 }
 
 impl Counter {
@@ -110,7 +112,7 @@ impl Counter {
             is_fall(level, next) && next >= 0.0
         } else {
             let is_stuck = further == 0.0 && leap > self.pace() * REPEATED_STEPS_MAX;
-            let is_error = is_stuck && !self.has_seen(waiting);
+            let is_error = is_stuck && waiting > BATCH_MAX && !self.has_seen(waiting);
             precedes_reset || (-leap / 10.0..=leap * 2.0).contains(&further) && !is_error
         };
         if !lasts {
@@ -183,7 +185,10 @@ impl Counter {
             }
             return (growth - fall.depth).max(0.0);
         }
-        self.evidence.last_fall.take_if(|it| reading >= it.until);
+        self.evidence.last_fall.take_if(|it| {
+            it.steps_left = it.steps_left.map(|left| left - 1);
+            reading >= it.until || it.steps_left == Some(0)
+        });
         let is_from_nothing = reading > level.abs() * LIKELY_STEPS_MAX;
         if self.pace() == 0.0 && is_from_nothing && reading > FIRST_READING_MAX {
             // The source may have had no value so far, and now shows the whole register.
@@ -214,12 +219,14 @@ impl Counter {
             until: if is_shallow { reading } else { level },
             depth: level - reading + growth,
             floor: reading,
+            steps_left: follows_zero.then_some(2),
         };
         if let Some(earlier) = self.evidence.last_fall.filter(|it| level <= it.floor) {
             fall.until = fall.until.max(earlier.until);
             fall.depth += earlier.depth;
         }
-        self.evidence.last_fall = Some(fall);
+        let is_small_total = follows_zero && fall.depth <= BATCH_MAX;
+        self.evidence.last_fall = (!is_small_total).then_some(fall);
         if growth > 0.0 && pace > 0.0 {
             self.evidence.peak = self.evidence.peak.max(level);
         }

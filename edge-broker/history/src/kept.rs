@@ -5,8 +5,8 @@
 //! mqtt         setpoint 20 │ … │ deleted by retention
 //! _edge_last               │ setpoint 20, as of its frame
 //! ```
-//! A value is copied long before it can be deleted, and not when it changes. So a busy topic costs
-//! few writes. Readers order a copy as they would its message.
+//! A value is copied long before it can be deleted, and a change only removes its old copy. So a
+//! busy topic costs few writes. Readers order a copy as they would its message.
 
 mod plan;
 
@@ -152,7 +152,7 @@ impl<'h> Keeper<'h> {
         let (site, now) = (self.history.site(), self.growth());
         let (topics, free_bytes) = (site.topics(), site.current_config().store.wanted_bytes());
         let is_due = |id: TopicId, since: Growth| {
-            topics.by_id(id).is_none_or(|topic| {
+            topics.by_id(id).is_some_and(|topic| {
                 let limit = |value: i64| u64::try_from(value).unwrap_or(u64::MAX);
                 let bytes_max = limit(topic.config.retention_bytes).min(free_bytes);
                 now.ms - since.ms >= limit(topic.config.retention_ms) / 4

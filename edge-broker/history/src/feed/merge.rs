@@ -170,15 +170,21 @@ impl Merge {
     }
 
     /// Takes a message of the log whose proposal was read from the spool.
-    pub fn handle_unspooled(&self, topic: &Bytes, message: Stored) -> bool {
-        !message.is_outdated && !self.topics.get(topic).is_some_and(|it| it.needs_check)
+    pub fn handle_unspooled(&mut self, topic: &Bytes, message: Stored) -> bool {
+        let was_sent = self.change(topic, |track| {
+            // The feed may have begun while the journal and the spool both had it.
+            track.early.pass(message.digest);
+            track.needs_check
+        });
+        !message.is_outdated && was_sent != Some(true)
     }
 
-    /// Records that the feed has begun with an early value, which stands for all before it.
-    pub fn note_early_value(&mut self, topic: &Bytes, digest: Digest, is_spooled: bool) {
+    /// Records that the feed has begun with an early value, which stands for all before it. Those
+    /// may be in the spool.
+    pub fn note_early_value(&mut self, topic: &Bytes, digest: Digest, has_spool: bool) {
         self.change(topic, |track| {
             track.last = digest;
-            track.needs_check |= is_spooled;
+            track.needs_check |= has_spool;
         });
     }
 

@@ -11,7 +11,6 @@ use super::ahead::{Ahead, Unlogged};
 use super::frames::{Convert, Frames, New, digest};
 use super::merge::Digest;
 use super::sent::Sent;
-use crate::early::value::Source;
 use crate::last::table::Place;
 use crate::{Filter, Found, History, LastValue, LastValues, Stopping};
 
@@ -73,7 +72,7 @@ impl ValueFeed {
         match value {
             LastValue::Early(early) => {
                 let digest = early.visit(|found| Some(digest(found))).unwrap_or(0);
-                merge.note_early_value(&topic, digest, matches!(early.source, Source::Spool(_)));
+                merge.note_early_value(&topic, digest, self.ahead.spool.is_ahead_of_log());
             }
             LastValue::Logged(place) => {
                 merge.note_logged_value(&topic);

@@ -43,6 +43,9 @@ pub(super) struct Plan {
     named: Named,
     entries: HashMap<Bytes, Entry>,
     changes: HashMap<Bytes, Change>,
+    /// The topics whose copies have just become outdated. These go at once, because a backup of the
+    /// state has the copies without the messages.
+    outdated: Vec<Bytes>,
     bytes: usize,
     bytes_max: usize,
     /// Whether a value has found no room, and whether that was reported.
@@ -56,6 +59,7 @@ impl Plan {
             named,
             entries: HashMap::new(),
             changes: HashMap::new(),
+            outdated: Vec::new(),
             bytes: 0,
             bytes_max,
             overflow: None,
@@ -142,7 +146,10 @@ impl Plan {
             topic,
             since,
         };
-        self.changes.insert(mqtt_topic, change);
+        let has_copy = self.entries.get(&mqtt_topic).is_some_and(|it| it.has_copy);
+        if self.changes.insert(mqtt_topic.clone(), change).is_none() && has_copy {
+            self.outdated.push(mqtt_topic);
+        }
     }
 
     fn remove(&mut self, topic: &Bytes) {
@@ -166,6 +173,19 @@ impl Plan {
         wall_ms: i64,
     ) -> Vec<Record> {
         let (mut records, mut bytes) = (Vec::new(), 0);
+        while bytes < bytes_max
+            && let Some(topic) = self.outdated.pop()
+        {
+            let change = self.changes.get(&topic);
+            if change.is_none_or(|it| is_due(it.topic, it.since)) {
+                continue;
+            } else if change.is_some_and(|it| it.value.is_none()) {
+                self.remove(&topic);
+            }
+            (self.entries.entry(topic.clone())).and_modify(|it| it.has_copy = false);
+            bytes += ENTRY_BYTES + topic.len();
+            records.push(kept_copy::tombstone(topic, wall_ms));
+        }
         let mut due = self.changes.extract_if(|_, it| is_due(it.topic, it.since));
         while bytes < bytes_max
             && let Some((topic, change)) = due.next()
@@ -248,6 +268,15 @@ mod tests {
         assert_eq!(written(&mut plan, 9), [""; 0]);
         assert_eq!(written(&mut plan, 10), ["zone/a=3"]);
         assert_eq!(written(&mut plan, 99), [""; 0]);
+        for (ms, expected) in [(200, &["zone/a"][..]), (210, &[])] {
+            send(&mut plan, "zone/a", "4", ms);
+            assert_eq!(
+                written(&mut plan, 99),
+                expected,
+                "an outdated copy goes at once"
+            );
+        }
+        assert_eq!(written(&mut plan, 200), ["zone/a=4"]);
     }
 
     #[test]

@@ -143,6 +143,17 @@ fn a_reading_with_an_own_time_in_the_future_makes_no_punctual_one_late() {
 }
 
 #[test]
+fn a_reading_without_a_usable_time_makes_none_of_a_slow_clock_late() {
+    let config = RuleConfig {
+        timestamp: "CASE WHEN payload = 20 THEN 12 ELSE timestamp - 600000 END".into(),
+        ..bare(peaks(), "max(payload)")
+    };
+    let step = run(&config, &readings(&[("a", 0, 20), ("a", 1, 95)]), 0);
+    let later = step.messages.iter().find(|it| it.payload == "95");
+    assert!(later.unwrap().retain);
+}
+
+#[test]
 fn a_second_rule_publishes_rows_with_their_times_and_marks() {
     let input = readings(&[("a", 30, 95), ("a", 1, 21), ("a", 45, 96)]);
     let rows = run(&peaks(), &input, 0).records.into_iter();

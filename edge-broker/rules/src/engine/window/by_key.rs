@@ -54,6 +54,9 @@ struct Track {
     /// The latest time of any reading.
     newest_ms: Option<i64>,
     counters: Vec<Counter>,
+    /// Whether `newest_ms` is the arrival of a reading whose own time could not be used.
+    #[serde(skip)]
+    is_newest_undated: bool,
 }
 
 struct Window {
@@ -139,6 +142,9 @@ impl Windows for ByKey {
         let newest_ms = track.newest_ms.filter(|ms| !is_ahead(*ms));
         let is_in_order = newest_ms <= Some(time_ms);
         track.newest_ms = newest_ms.max(Some(time_ms));
+        if is_in_order {
+            track.is_newest_undated = self.has_own_times && reading.row.own_time_ms.is_none();
+        }
         addition.count(
             &self.settings.select,
             is_in_order.then_some(&mut track.counters),
@@ -290,7 +296,7 @@ impl ByKey {
         let next = self.next.get(&extent.partition).copied().unwrap_or(0);
         extent.is_partial |= next - extent.first >= INCARNATION_JUMP;
         let is_straggler = (self.tracks.get(&hash)).is_some_and(|it| it.is_for_stragglers);
-        let is_late = is_straggler && !self.is_only_behind_future(hash, &extent);
+        let is_late = is_straggler && !self.is_behind_wrong_time(hash, &extent);
         let mut row = self.settings.row((extent, is_late), &key, &group);
         if self.has_own_times && check_own_time(extent.start_ms, extent.last_ms).is_ok() {
             row.timestamp_ms = extent.last_ms;
@@ -305,14 +311,12 @@ impl ByKey {
         step.remember(hash, self.encode(hash, None));
     }
 
-    /// Whether a window of stragglers was on time, and its key has gone on to a period that had not
-    /// begun. That is from a wrong clock, and proves nothing.
-    fn is_only_behind_future(&self, hash: KeyHash, extent: &Extent) -> bool {
+    /// Whether the key of a window of stragglers has gone on only by a time that proves nothing:
+    /// one in the future, or an arrival by another clock than the device's.
+    fn is_behind_wrong_time(&self, hash: KeyHash, extent: &Extent) -> bool {
+        let is_future = |ms| self.settings.periods.around(ms).start > extent.last_ms;
         let track = self.tracks.get(&hash.map(|byte| !byte));
-        let newest = track.and_then(|it| Some(self.settings.periods.around(it.newest_ms?)));
-        let end_ms = self.settings.end_ms(extent);
-        newest.is_some_and(|it| it.start > extent.last_ms)
-            && extent.last_ms < end_ms.saturating_add_unsigned(self.quiet_ms())
+        track.is_some_and(|it| it.is_newest_undated || it.newest_ms.is_some_and(is_future))
     }
 }
 
