@@ -54,7 +54,7 @@ struct Track {
     /// The latest time of any reading.
     newest_ms: Option<i64>,
     counters: Vec<Counter>,
-    /// Whether `newest_ms` is the arrival of a reading whose own time could not be used.
+    /// Whether the newest reading counts by its arrival, for want of an own time.
     #[serde(skip)]
     is_newest_undated: bool,
 }
@@ -142,8 +142,9 @@ impl Windows for ByKey {
         let newest_ms = track.newest_ms.filter(|ms| !is_ahead(*ms));
         let is_in_order = newest_ms <= Some(time_ms);
         track.newest_ms = newest_ms.max(Some(time_ms));
+        let is_undated = self.has_own_times && reading.row.own_time_ms.is_none();
         if is_in_order {
-            track.is_newest_undated = self.has_own_times && reading.row.own_time_ms.is_none();
+            track.is_newest_undated = is_undated;
         }
         addition.count(
             &self.settings.select,
@@ -156,7 +157,11 @@ impl Windows for ByKey {
         if (self.open.get(&hash)).is_some_and(|it| it.extent.start_ms != period.start) {
             self.close(hash, step);
         }
-        self.tracks.entry(hash).or_default().is_for_stragglers = is_straggler;
+        let track = self.tracks.entry(hash).or_default();
+        track.is_for_stragglers = is_straggler;
+        if is_straggler {
+            track.is_newest_undated = is_undated;
+        }
         let mut window = self.take_window(hash).unwrap_or_else(|| {
             let has_had_row = newest_ms >= Some(period.start);
             Window::new(&self.settings, reading, (period.start, has_had_row))
@@ -315,8 +320,11 @@ impl ByKey {
     /// one in the future, or an arrival by another clock than the device's.
     fn is_behind_wrong_time(&self, hash: KeyHash, extent: &Extent) -> bool {
         let is_future = |ms| self.settings.periods.around(ms).start > extent.last_ms;
+        let is_dated = (self.tracks.get(&hash)).is_none_or(|it| !it.is_newest_undated);
         let track = self.tracks.get(&hash.map(|byte| !byte));
-        track.is_some_and(|it| it.is_newest_undated || it.newest_ms.is_some_and(is_future))
+        track.is_some_and(|it| {
+            (is_dated && it.is_newest_undated) || it.newest_ms.is_some_and(is_future)
+        })
     }
 }
 
