@@ -102,8 +102,7 @@ impl Hub {
     pub(crate) fn new(config: BrokerConfig, routes: Arc<Routes>, site: Site) -> Hub {
         let monitor = Arc::new(Monitor::new(&config));
         let router = Arc::new(Router::new(site.clone(), routes, monitor.clone()));
-        let connections_max = config.mqtt.connections_max;
-        let clients = Clients::new(site.clone(), monitor.clone(), connections_max);
+        let clients = Clients::new(site.clone(), monitor.clone(), config.mqtt.connections_max);
         let spool = Arc::new(Spool::new(site.clone()));
         let subscriptions = Subscriptions::new(site.clone(), router.clone(), spool.clone());
         let subscriptions = Arc::new(subscriptions);

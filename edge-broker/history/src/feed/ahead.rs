@@ -1,7 +1,7 @@
 //! Follows what subscribers get ahead of the log, for a feed of last values.
 //!
-//! A feed that cannot keep up with the journal goes on with the log alone, which drops nothing. Each
-//! topic returns to the journal once the log has brought what was left to it.
+//! A feed that cannot keep up with the journal goes on with the log alone, which drops nothing.
+//! Each topic returns to the journal once the log has brought what was left to it.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
