@@ -1,6 +1,7 @@
 //! History and last values by MQTT and on the command line.
 
 mod http;
+mod values;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

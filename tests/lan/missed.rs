@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use crate::plant::Plant;
 use crate::reader::Reader;
-use test_support::gateways::AGREED;
+use crate::sessions::site::{flush, wait_until_ready};
+use test_support::gateways::{AGREED, leads, members};
 use test_support::lan::{CLIENTS, Lan};
 use test_support::load::value;
 use test_support::mqtt::{Client, Hello};
-use test_support::proved;
 use test_support::sensor::{KEY_HEX, Sensor};
+use test_support::{proved, wait_until};
 
 const SETTINGS: &str = "[device]\nlistener = \":7883\"\n";
 const COMMANDS: &str = "cmd/#";
@@ -469,4 +470,45 @@ fn a_session_that_subscribes_again_while_its_gateway_is_behind_ends_on_the_retai
     screen.gets(&["retained 19"]);
     Absence::LatePort.end(&plant);
     screen.gets(&["retained 21"]);
+}
+
+/// A session subscribes at gw2 while that is cut off, and is away when the separation ends.
+fn subscribe_at_an_island() -> Plant {
+    let mut plant = Plant::new(2, "");
+    wait_until_ready(&mut plant);
+    plant.lan.entrance(CLIENTS)();
+    let mut sender = Client::connect(Lan::door(1), &Hello::v3("sender"));
+    plant.cut_off(2);
+    wait_until("gw1 goes on alone", AGREED, || {
+        let first = plant.gateway(1);
+        leads(first) && members(first).iter().any(|it| it["votes"] == false)
+    });
+    sender.publish_acked("cmd/gate", b"before");
+    sleep(Duration::from_secs(2));
+    Reader::new(Lan::door(2), kept("gate"), COMMANDS).leave();
+    sleep(Duration::from_secs(2));
+    sender.publish_acked("cmd/gate", b"during");
+    plant.rejoin(2);
+    flush(&mut plant);
+    sender.publish_acked("cmd/gate", b"after");
+    sleep(Duration::from_secs(3));
+    plant
+}
+
+#[test]
+fn a_subscription_from_a_separation_keeps_its_start_over_a_restart() {
+    let mut plant = subscribe_at_an_island();
+    plant.stop(2);
+    plant.start(2);
+    Reader::new(Lan::door(2), kept("gate"), COMMANDS).gets(&["during", "after"]);
+}
+
+#[test]
+fn a_subscription_from_a_separation_keeps_its_start_when_its_client_moves() {
+    let _plant = subscribe_at_an_island();
+    let mut gate = Reader::new(Lan::door(1), kept("gate"), COMMANDS);
+    gate.gets(&["during", "after"]);
+    gate.leave();
+    let mut gate = Reader::new(Lan::door(2), kept("gate"), COMMANDS);
+    assert_eq!(gate.next(Duration::from_secs(2)), None);
 }

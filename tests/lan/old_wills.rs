@@ -258,3 +258,94 @@ fn a_birth_at_qos_0_comes_again_after_an_older_will_from_the_log() {
     near.ends_on(topic, "back");
     assert!(near.got[topic].contains(&"offline".into()));
 }
+
+/// Connects a client whose session lasts for a day, and whose will waits for some seconds.
+fn with_delayed_will(plant: &Plant, place: u8, topic: &str, delay_s: u8) -> Client {
+    let mut hello = Hello::v5("plug").persistent();
+    hello.properties = vec![0x11, 0, 1, 0x51, 0x80];
+    hello.will_properties = vec![0x18, 0, 0, 0, delay_s];
+    let mut plug = connect(plant, place, hello.will(topic, "offline", 1, true));
+    plug.retain_acked(topic, b"online");
+    plug
+}
+
+/// A pair whose leader soon takes over the clients of a silent gateway.
+fn impatient_pair() -> (Plant, u8) {
+    let plant = Plant::new(2, "[mqtt]\nwill_after_s = 3\n");
+    plant.running().for_each(|(_, one)| all_may_fail(one, 2));
+    let leader = plant.leader();
+    (plant, leader)
+}
+
+#[test]
+fn a_delayed_will_is_sent_by_its_first_gateway_when_its_session_returns() {
+    let ((mut plant, leader), topic) = (impatient_pair(), "status/plug");
+    let _plug = with_delayed_will(&plant, 3 - leader, topic, 40);
+    plant.cut_off(3 - leader);
+    plant.gateway(leader).wait_for_line("and 1 wills", AGREED);
+    plant.rejoin(3 - leader);
+    plant.wait_until_whole();
+    plant.running().for_each(|(_, one)| all_may_fail(one, 2));
+    plant.kill(leader);
+    let mut panel = Panel::at(&plant, 3 - leader);
+    (plant.gateway(3 - leader)).wait_for_line("and 1 wills", AGREED);
+    sleep(Duration::from_secs(2));
+    plant.clock(3 - leader).pass(Duration::from_secs(40));
+    panel.ends_on(topic, "offline");
+}
+
+#[test]
+fn a_gateway_that_was_cut_off_sends_no_will_of_a_client_that_has_left_elsewhere() {
+    let ((plant, leader), topic) = (impatient_pair(), "status/plug");
+    let mut panel = Panel::at(&plant, leader);
+    let _half_open = announce(&plant, 3 - leader, ("plug", topic, 1));
+    plant.cut_off(3 - leader);
+    panel.ends_on(topic, "offline");
+    let mut back = connect(&plant, leader, Hello::v3("plug"));
+    back.retain_acked(topic, b"asleep");
+    back.disconnect();
+    sleep(Duration::from_secs(2));
+    plant.rejoin(3 - leader);
+    plant.wait_until_whole();
+    sleep(Duration::from_secs(8));
+    panel.read();
+    assert_eq!(panel.got[topic], ["online", "offline", "asleep"]);
+}
+
+#[test]
+fn a_will_that_waits_for_its_client_to_return_is_sent_when_its_gateway_stops() {
+    let ((mut plant, leader, follower), topic) = (pair(), "status/plug");
+    let mut panel = Panel::at(&plant, leader);
+    plant.cut_off(follower);
+    // This changes the session, so the follower's claim loses and its will is never stored.
+    connect(&plant, leader, Hello::v3("plug").persistent()).leave();
+    let hello = Hello::v3("plug")
+        .persistent()
+        .will(topic, "offline", 1, true);
+    let mut plug = connect(&plant, follower, hello);
+    plug.retain_acked(topic, b"online");
+    plant.rejoin(follower);
+    plug.until_closed(AGREED).unwrap();
+    panel.ends_on(topic, "online");
+    plant.stop(follower);
+    panel.ends_on(topic, "offline");
+}
+
+#[test]
+fn a_delayed_will_is_sent_although_the_gateway_that_has_adopted_it_crashes() {
+    let ((mut plant, leader), topic) = (impatient_pair(), "status/plug");
+    let _plug = with_delayed_will(&plant, 3 - leader, topic, 100);
+    plant.kill(3 - leader);
+    plant.gateway(leader).wait_for_line("and 1 wills", AGREED);
+    plant.start(3 - leader);
+    plant.wait_until_whole();
+    plant.kill(leader);
+    plant.start(leader);
+    plant.wait_until_whole();
+    let mut panel = Panel::at(&plant, leader);
+    for _ in 0..2 {
+        sleep(Duration::from_secs(2));
+        (plant.places.iter()).for_each(|place| plant.clock(*place).pass(Duration::from_secs(130)));
+    }
+    panel.ends_on(topic, "offline");
+}

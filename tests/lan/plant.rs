@@ -46,6 +46,7 @@ pub struct Plant {
     pub payload_bytes: usize,
     /// For a [`crate::watcher::Watcher`].
     pub alone: Alone,
+    sync_delay: Duration,
     ledger: Ledger,
     settings: String,
     pub lan: Lan,
@@ -85,6 +86,7 @@ impl Plant {
             said_earlier: BTreeMap::new(),
             payload_bytes: 150,
             alone: Alone::default(),
+            sync_delay: Duration::ZERO,
             ledger: Ledger::default(),
             settings: settings.to_owned(),
             lan,
@@ -128,6 +130,7 @@ impl Plant {
         fs::create_dir_all(&disk).unwrap();
         let _ = fs::remove_file(disk.with_extension("trace"));
         let syncs = SyncFaults::new(&disk.with_extension("control"));
+        syncs.delay_by(self.sync_delay);
         let shim = Shim::watching(&disk)
             .recording_to(&disk.with_extension("trace"))
             .steered_by(&syncs);
@@ -237,6 +240,12 @@ impl Plant {
     /// The syncs of a gateway that runs.
     pub fn syncs(&self, place: u8) -> &SyncFaults {
         &self.gateways[&place].syncs
+    }
+
+    /// Makes each sync at each gateway take this much longer, also after a start.
+    pub fn slow_cards(&mut self, sync_ms: u64) {
+        self.sync_delay = Duration::from_millis(sync_ms);
+        (self.gateways.values()).for_each(|one| one.syncs.delay_by(self.sync_delay));
     }
 
     /// The clocks of its machine.

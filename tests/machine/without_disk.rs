@@ -169,6 +169,32 @@ fn keeps_the_newest_retained_value(fault: Fault) {
 }
 
 #[test]
+fn a_full_card_leaves_the_last_values_that_subscribers_have_had() {
+    let mut card = Card::new(Fault::Full, "");
+    let gateway = card.start();
+    reporter(&gateway).publish_acked("gate", b"OPEN");
+    let gateway = card.fail(gateway);
+    let mut panel = gateway.subscriber(&Hello::v3("panel"), "$last/gate", 0);
+    panel.expect_message("$last/gate", b"OPEN", false);
+    let mut device = reporter(&gateway);
+    assert_eq!(answer(&mut device, "other", b"x"), QUOTA_EXCEEDED);
+    device.publish("gate", b"CLOSED", 0, false);
+    panel.expect_message("$last/gate", b"CLOSED", false);
+    assert_contains(&gateway.command("last gate"), "gate CLOSED");
+    // By then, it has left the journal of the last seconds.
+    std::thread::sleep(Duration::from_secs(11));
+    card.mend();
+    wait_until("it stores again", TIMEOUT, || {
+        answer(&mut device, "other", b"x") == 0
+    });
+    assert_eq!(gateway.values("mqtt"), ["OPEN", "x"]);
+    assert_contains(&gateway.command("last gate"), "gate CLOSED");
+    device.publish_acked("gate", b"STOP");
+    panel.expect_message("$last/gate", b"STOP", false);
+    assert_contains(&gateway.command("last gate"), "gate STOP");
+}
+
+#[test]
 fn a_full_card_keeps_the_newest_retained_value() {
     keeps_the_newest_retained_value(Fault::Full);
 }

@@ -51,6 +51,7 @@ struct control {
   _Atomic uint64_t syncs;      // syncs asked for so far
   char failed_path[256];
   _Atomic uint64_t stalled_until_ms; // by the clock since boot; no sync ends before
+  _Atomic uint64_t delay_ms;         // each sync takes this much longer
 };
 
 static char dir[PATH_MAX];
@@ -503,6 +504,8 @@ static int must_fail(int fd) {
 
 static void wait_while_stalled() {
   struct timespec t = {0, 10000000};
+  uint64_t delay_ms = control ? atomic_load(&control->delay_ms) : 0;
+  if (delay_ms) nanosleep(&(struct timespec){delay_ms / 1000, delay_ms % 1000 * 1000000}, 0);
   while (control) {
     struct timespec now;
     syscall(SYS_clock_gettime, CLOCK_MONOTONIC, &now); // the real one, also beside clock.c

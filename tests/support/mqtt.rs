@@ -343,6 +343,22 @@ impl Client {
         id
     }
 
+    /// Sends a PUBLISH of MQTT 5 at QoS 1, which may have an expiry interval.
+    pub fn publish_expiring(
+        &mut self,
+        topic: &str,
+        payload: &[u8],
+        retain: bool,
+        expiry_s: Option<u32>,
+    ) -> u16 {
+        let id = self.fresh_id();
+        let expiry = expiry_s.map(|it| [&[0x02][..], &it.to_be_bytes()].concat());
+        let properties = with_length(&expiry.unwrap_or_default());
+        let body = [&string(topic)[..], &id.to_be_bytes(), &properties, payload].concat();
+        self.send(&frame(0x32 | u8::from(retain), &body));
+        id
+    }
+
     /// Publishes at QoS 1 and waits for the PUBACK.
     pub fn publish_acked(&mut self, topic: &str, payload: &[u8]) -> Properties {
         self.send_acked(topic, payload, false)

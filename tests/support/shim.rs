@@ -138,6 +138,13 @@ impl SyncFaults {
             .expect("the control page");
     }
 
+    /// From now on each sync takes this much longer, as on a slow card.
+    pub fn delay_by(&self, time: Duration) {
+        self.page
+            .write_all_at(&(time.as_millis() as u64).to_le_bytes(), 288)
+            .expect("the control page");
+    }
+
     /// How many syncs were failed so far.
     pub fn failed(&self) -> u64 {
         self.number(8)

@@ -1,13 +1,14 @@
 //! The function `latest`.
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use test_support::bridged::publisher;
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::publish;
+use test_support::mqtt::{Hello, SOON, publish};
 use test_support::page::Tab;
-use test_support::{needs_uptime, scratch};
+use test_support::{needs_uptime, picture, scratch, wait_until};
 
 use super::{Machine, feed, send};
 
@@ -202,4 +203,69 @@ fn a_denial_of_the_other_topic_covers_the_output() {
         found.contains(r#"\"other\":18"#) && !found.contains(r#"\"other\":17"#),
         "{found}"
     );
+}
+
+#[test]
+fn an_expired_permit_opens_no_door_but_counts_for_earlier_input() {
+    let folder = scratch();
+    let gateway = Setup::on(folder.path()).start();
+    let mut office = gateway.connect(&Hello::v5("office"));
+    office.publish_acked("zone/1/setpoint", b"10");
+    let id = office.publish_expiring("zone/1/setpoint", b"20", true, Some(3));
+    office.publish("zone/1/temp", b"0", 1, false);
+    assert_eq!(office.reason_of(id, SOON), Ok(0));
+    std::thread::sleep(Duration::from_millis(3100));
+    send(&gateway, &["zone/1/temp 1"]);
+    gateway.stop();
+    let from_the_start = pairs(SETPOINT) + "start = 'oldest'\n";
+    let gateway = Setup::on(folder.path()).config(&from_the_start).start();
+    feed(&gateway, &["zone/1/temp 2"]);
+    assert_eq!(others(&gateway), [json!(20), json!(null), json!(null)]);
+}
+
+/// Sends pictures until the log has lost the first message of `settings`.
+fn push_out_settings(gateway: &Gateway) {
+    let (mut camera, before) = (publisher(gateway.mqtt()), gateway.values("settings"));
+    wait_until("the settings are deleted", 12 * SOON, || {
+        (0..10).for_each(|_| _ = camera.publish_acked("camera", &picture(200_000)));
+        std::thread::sleep(Duration::from_millis(150));
+        gateway.log_now("settings").is_some_and(|it| it.is_empty())
+    });
+    assert!(!before.is_empty());
+}
+
+#[test]
+fn a_setpoint_outlasts_a_camera_and_a_restart_and_no_older_one_returns() {
+    let folder = scratch();
+    let layout = "[storage]\nbytes_max = '24MiB'\nslice_bytes = '1MiB'\n\
+                  [[route]]\nfilter = 'zone/+/setpoint'\ntopic = 'settings'\n\
+                  [[route]]\nfilter = 'camera'\ntopic = 'pictures'\n";
+    let setup = Setup::on(folder.path())
+        .config(layout)
+        .config(&pairs(SETPOINT));
+    let gateway = setup.start();
+    let settings = [
+        "zone/1/setpoint 20",
+        "zone/2/setpoint 15",
+        "zone/3/setpoint 9",
+    ];
+    feed(&gateway, &settings);
+    push_out_settings(&gateway);
+    feed(&gateway, &["zone/2/setpoint 16"]);
+    publisher(gateway.mqtt()).retain_acked("zone/3/setpoint", b"");
+    push_out_settings(&gateway);
+    gateway.kill9();
+
+    let gateway = setup.start();
+    feed(
+        &gateway,
+        &["zone/1/temp 1", "zone/2/temp 2", "zone/3/temp 3"],
+    );
+    assert_eq!(others(&gateway), [json!(20), json!(16), json!(null)]);
+    let mut panel = gateway.subscriber(&Hello::v3("panel"), "$last/zone/+/setpoint", 0);
+    panel.expect_message("$last/zone/1/setpoint", b"20", false);
+    panel.expect_message("$last/zone/2/setpoint", b"16", false);
+    feed(&gateway, &["zone/1/setpoint 21", "zone/1/temp 4"]);
+    panel.expect_message("$last/zone/1/setpoint", b"21", false);
+    assert_eq!(others(&gateway)[3], json!(21));
 }

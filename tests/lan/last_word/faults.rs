@@ -118,11 +118,16 @@ fn halt_the_same(one: &Plan, other: &Plan) -> bool {
     (1..=3).any(|place| halts(one, place) && halts(other, place))
 }
 
+/// After a stall, input waits this long for news of its client.
+const INPUT_HELD: Duration = Duration::from_secs(2);
+
 /// A time in which the process of a gateway did not run.
 pub struct Halt {
     pub place: u8,
     pub fault: Fault,
     pub span: Range<Instant>,
+    /// Whether clients use a shared address, and a link was down at its end or soon after it.
+    pub ends_apart: bool,
 }
 
 /// Applies the actions, and remembers them.
@@ -132,6 +137,9 @@ pub struct Faults {
     pub halts: Vec<Halt>,
     /// The places without a cable, once for each fault that has pulled it.
     pulled: Vec<u8>,
+    /// The number of faults of links that have not ended.
+    separations: usize,
+    pub has_shared_address: bool,
 }
 
 impl Faults {
@@ -166,12 +174,27 @@ impl Faults {
     fn step(&mut self, plant: &mut Plant, fault: Fault, begins: bool) {
         let (at, begun) = (Duration::ZERO, Instant::now());
         self.schedule.apply(plant, Step { at, fault, begins });
-        let Some(place) = fault.halts() else { return };
+        let Some(place) = fault.halts() else {
+            self.separations = self.separations + usize::from(begins) - usize::from(!begins);
+            let recent = self
+                .halts
+                .iter_mut()
+                .filter(|it| it.span.end.elapsed() < INPUT_HELD);
+            return recent.for_each(|halt| halt.ends_apart |= begins && self.has_shared_address);
+        };
         if begins {
-            let span = begun..begun;
-            self.halts.push(Halt { place, fault, span });
+            let (span, ends_apart) = (begun..begun, false);
+            self.halts.push(Halt {
+                place,
+                fault,
+                span,
+                ends_apart,
+            });
         }
         let halt = self.halts.iter_mut().rfind(|halt| halt.place == place);
-        halt.expect("a halt that has begun").span.end = Instant::now();
+        let halt = halt.expect("a halt that has begun");
+        halt.span.end = Instant::now();
+        let is_apart = self.separations > 0 || !self.pulled.is_empty();
+        halt.ends_apart = is_apart && self.has_shared_address;
     }
 }

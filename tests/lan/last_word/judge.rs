@@ -2,8 +2,8 @@
 //!
 //! Two things are undecided, and only for these does it need the times of the faults:
 //!
-//! - A gateway may read a PUBLISH after its publisher has given up, has repeated it elsewhere and
-//!   has sent newer ones. That copy is then the newest message. All must still agree on the end.
+//! - A gateway may read a PUBLISH within a second of the moment at which its publisher has sent a
+//!   newer one elsewhere. Either is then the newest message. All must still agree on the end.
 //! - A gateway that has crashed gives its clients two minutes before it publishes their wills.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,8 @@ use crate::sessions::site::Retained;
 pub const GRACE: Duration = Duration::from_secs(120);
 /// Gateways need not know the order of two events that are closer together than this.
 const SAME_MOMENT: Duration = Duration::from_secs(1);
+/// A gateway need not notice a shorter freeze.
+const UNNOTICED: Duration = Duration::from_millis(1300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
@@ -26,6 +28,8 @@ pub enum Kind {
     WrongRetained,
     /// The gateways retain different values, or the subscribers end on different ones.
     Disagreement,
+    /// `$last`, `/last` or a rule has another value than the last acknowledged message.
+    WrongLastValue,
     LivingOffline,
     DeadOnline,
     PersistentEndsWrong,
@@ -61,6 +65,8 @@ pub struct Evidence<'a> {
     pub journals: Vec<&'a Journal>,
     /// The retained values at each gateway.
     pub retained: &'a BTreeMap<u8, Retained>,
+    /// The last values, by their reader.
+    pub last_values: &'a BTreeMap<String, Retained>,
     pub halts: &'a [Halt],
 }
 
@@ -245,12 +251,15 @@ fn expected_ends<'a>(publisher: &'a Journal, halts: &[Halt]) -> BTreeMap<&'a str
     ends
 }
 
-/// The last moment at which a gateway can have read from a connection that was reset.
+/// The latest date that a gateway can give to the input of a connection that was reset. After a
+/// longer freeze, it counts from the start of that. But the reset does not reach a gateway that has
+/// lost the shared address, which can then only learn from another one that its client has left.
 fn read_by((place, reset_at): &(u8, Instant), halts: &[Halt]) -> Instant {
     let is_frozen = |halt: &&Halt| {
         matches!(halt.fault, Fault::Freeze(_))
             && is_at(halt, *place)
             && halt.span.contains(reset_at)
+            && (halt.span.end - halt.span.start < UNNOTICED || halt.ends_apart)
     };
     let halt = halts.iter().find(is_frozen);
     halt.map_or(*reset_at, |halt| halt.span.end)
@@ -268,6 +277,9 @@ fn wrong_ends(expected: &Expected, evidence: &Evidence) -> Vec<Violation> {
     let mut ends = Vec::new();
     for (place, retained) in evidence.retained.iter().filter(|_| !is_command) {
         ends.push((of_gateways, format!("gw{place}"), retained.get(topic)));
+    }
+    for (reader, values) in evidence.last_values {
+        ends.push((Kind::WrongLastValue, reader.clone(), values.get(topic)));
     }
     for journal in &evidence.journals {
         let Some(subscribed_at) = journal.subscribed_at else {
@@ -290,8 +302,10 @@ fn wrong_ends(expected: &Expected, evidence: &Evidence) -> Vec<Violation> {
         let is_retained = |one: &Violation| one.kind == of_gateways && one.payload == payload;
         if expected.allows(payload) {
             let (first, its_end) = *agreed.get_or_insert((who, payload));
-            // Any will says that its machine is offline.
-            if its_end != payload && !expected.is_dead {
+            // Any will says that its machine is offline. Of two commands in one moment, neither has
+            // to be repeated.
+            let may_differ = expected.is_dead || (is_command && *kind != Kind::WrongLastValue);
+            if its_end != payload && !may_differ {
                 let text = format!("ends on {payload:?}, and {first} on {its_end:?}");
                 found.push(violation(Kind::Disagreement, who, (topic, payload), text));
             }

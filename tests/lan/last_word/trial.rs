@@ -9,12 +9,14 @@ use test_support::gateways::AGREED;
 use test_support::setting;
 
 use super::address::{Keepalived, Servers};
+use super::calm::{self, Conditions};
 use super::cast::{self, COMMANDS, Profile};
 use super::client::Actor;
 use super::faults::{self, Faults, Plan};
 use super::journal::{Journal, Speaking};
 use super::judge::{Evidence, GRACE, Judge, Violation};
 use super::report::{self, Round};
+use crate::last_values::{self, LastValues};
 use crate::plant::{Plant, name};
 use crate::sessions::site::{Retained, flush, retained, settings};
 
@@ -42,6 +44,9 @@ pub struct Trial {
     judge: Judge,
     /// The retained values at the end of the last round.
     retained: BTreeMap<u8, Retained>,
+    /// The last values by then, by their reader.
+    last_values: BTreeMap<String, Retained>,
+    readers: LastValues,
     /// The number of lines that each log had by then.
     lines_read: BTreeMap<String, usize>,
     /// A line for each violation so far.
@@ -59,19 +64,23 @@ impl Trial {
             Shape::Three => 3,
         };
         // The leader takes over the clients of a silent gateway in the longer half of the faults.
-        let plant = Plant::new(count, &settings(6));
+        let plant = Plant::new(count, &(settings(6) + &last_values::settings()));
         let (keepalived, servers) = (shape == Shape::PairWithKeepalived)
             .then(|| Keepalived::start(&plant))
             .unzip();
+        let mut faults = Faults::default();
+        faults.has_shared_address = keepalived.is_some();
         let mut trial = Trial {
             shape,
             rng: fastrand::Rng::with_seed(plant.seed),
             round: 0,
             actors: Vec::new(),
             servers: servers.unwrap_or(Servers::List(count)),
-            faults: Faults::default(),
+            faults,
             judge: Judge::new(),
             retained: BTreeMap::new(),
+            last_values: BTreeMap::new(),
+            readers: LastValues::new(&plant),
             lines_read: BTreeMap::new(),
             violations: Vec::new(),
             keepalived,
@@ -83,8 +92,22 @@ impl Trial {
         trial
     }
 
-    pub fn round(&mut self) {
+    /// Runs a round without a fault. A run goes through all conditions in turn.
+    pub fn calm_round(&mut self) {
+        let conditions = Conditions::nth(self.plant.seed % 6 + u64::from(self.round));
+        let (plant, rng) = (&mut self.plant, &mut self.rng.fork());
+        let found = calm::round(plant, &self.readers, conditions, self.round, rng);
+        let line = |one| format!("calm round {}, {conditions:?}: {one}", self.round);
+        self.violations.extend(found.iter().map(line));
+        self.insist_unless_told();
+    }
+
+    /// Every second round has syncs of `slow_ms`.
+    pub fn round(&mut self, slow_ms: u64) {
         self.round += 1;
+        let sync_ms = slow_ms * ((self.plant.seed % 2 + u64::from(self.round)) % 2);
+        self.plant.slow_cards(sync_ms);
+        self.note(&format!("syncs take {sync_ms} ms longer"));
         for actor in &self.actors {
             actor.journal().orders.round = self.round;
         }
@@ -180,16 +203,13 @@ impl Trial {
         loop {
             self.wait_for_clients(QUIET);
             let asked_at = Instant::now();
-            self.read_retained();
+            self.read_values();
             if self.try_to_close(asked_at, asked_at >= gives_up_at) {
                 break;
             }
             sleep(QUIET);
         }
-        let keeps_going = setting("EDGE_KEEP_GOING", 0) != 0;
-        if !keeps_going {
-            self.insist();
-        }
+        self.insist_unless_told();
     }
 
     /// Waits until all clients are at rest, and have seen nothing for some time.
@@ -212,15 +232,16 @@ impl Trial {
         }
     }
 
-    fn read_retained(&mut self) {
+    fn read_values(&mut self) {
         let mut topics = Vec::new();
         for actor in &self.actors {
             let journal = actor.journal();
             topics.extend(journal.messages.iter().map(|one| one.topic.clone()));
         }
-        topics.retain(|topic| !topic.starts_with(COMMANDS));
         topics.sort();
         topics.dedup();
+        self.last_values = self.readers.read(&self.plant, &topics);
+        topics.retain(|topic| !topic.starts_with(COMMANDS));
         let read = |place: &u8| (*place, retained(&self.plant, *place, "#", topics.len()));
         self.retained = self.plant.places.iter().map(read).collect();
     }
@@ -232,6 +253,7 @@ impl Trial {
         let evidence = Evidence {
             journals: guards.iter().map(|guard| &**guard).collect(),
             retained: &self.retained,
+            last_values: &self.last_values,
             halts: &self.faults.halts,
         };
         let found = self.judge.violations(&evidence);
@@ -276,6 +298,12 @@ impl Trial {
         logs
     }
 
+    fn insist_unless_told(&self) {
+        if setting("EDGE_KEEP_GOING", 0) == 0 {
+            self.insist();
+        }
+    }
+
     /// Fails if there has been a violation.
     fn insist(&self) {
         if self.violations.is_empty() {
@@ -299,6 +327,7 @@ impl Trial {
         let evidence = Evidence {
             journals: guards.iter().map(|guard| &**guard).collect(),
             retained: &self.retained,
+            last_values: &self.last_values,
             halts: &self.faults.halts,
         };
         let of_client = |journal: &&Journal| self.judge.grace_ends_at(journal, &evidence);
@@ -327,7 +356,7 @@ impl Trial {
         self.insist();
         let sent = self.actors.iter().map(|one| one.journal().messages.len());
         format!(
-            "{:?}, {} rounds of faults, {} messages: the newest of each topic had the last word",
+            "{:?}, {} calm and faulty rounds, {} messages: the newest of each had the last word",
             self.shape,
             self.round,
             sent.sum::<usize>()
