@@ -11,7 +11,7 @@ use crate::sessions::site::{flush, wait_until_ready};
 use test_support::gateways::{AGREED, leads, members};
 use test_support::lan::{CLIENTS, Lan};
 use test_support::load::value;
-use test_support::mqtt::{Client, Hello};
+use test_support::mqtt::{Client, Hello, Packet};
 use test_support::sensor::{KEY_HEX, Sensor};
 use test_support::{proved, wait_until};
 
@@ -467,6 +467,32 @@ fn a_session_that_subscribes_again_while_its_gateway_is_behind_ends_on_the_retai
     Absence::LatePort.open_doors(&mut plant);
     let [mut screen] = connect_to_second([(kept("screen"), "setpoint")]);
     screen.client().subscribe(&[("setpoint", 1)]);
+    screen.gets(&["retained 19"]);
+    Absence::LatePort.end(&plant);
+    screen.gets(&["retained 21"]);
+}
+
+#[test]
+fn a_session_to_which_an_island_repeats_its_retained_messages_ends_on_the_newest() {
+    let mut plant = Plant::new(2, "");
+    plant.lan.entrance(CLIENTS)();
+    let mut sender = Client::connect(Lan::door(1), &Hello::v3("sender"));
+    sender.retain_acked("setpoint", b"19");
+    let mut silent = Client::connect(Lan::door(1), &kept("screen"));
+    silent.subscribe(&[("setpoint", 1)]);
+    silent.wait(Packet::is_publish);
+    silent.disconnect();
+    // The log of gw2 says that the session lacks its retained messages.
+    sleep(Duration::from_secs(3));
+    plant.stop(2);
+    let mut screen = Reader::new(Lan::door(1), kept("screen"), "setpoint");
+    screen.gets(&["retained 19"]);
+    sender.retain_acked("setpoint", b"21");
+    screen.gets(&["21"]);
+    screen.leave();
+    sleep(Duration::from_secs(3));
+    Absence::LatePort.open_doors(&mut plant);
+    let [mut screen] = connect_to_second([(kept("screen"), "setpoint")]);
     screen.gets(&["retained 19"]);
     Absence::LatePort.end(&plant);
     screen.gets(&["retained 21"]);

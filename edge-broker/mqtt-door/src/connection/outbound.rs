@@ -76,6 +76,10 @@ impl<S: Transport> Connection<S> {
         for subscription in &session.shared {
             shared::join(&self.hub, &self.mailbox, subscription, &self.protocol);
         }
+        for wanted in &session.wants_retained {
+            let filter = &wanted.subscription.filter.filter;
+            (self.hub.subscriptions).note_retained_resumed(&self.mailbox, filter);
+        }
         let moment_of = |since| match self.hub.spool.is_ahead() {
             // It is unknown which spooled messages were already retained at that point.
             true => Moment::before_next(since),

@@ -79,6 +79,18 @@ impl Subscriptions {
         }
     }
 
+    /// Records that a resumed session is sent the retained messages that it lacks according to this
+    /// gateway's log. If that lags, the client may have had newer ones elsewhere.
+    pub(crate) fn note_retained_resumed(&self, mailbox: &Mailbox, filter: &Bytes) {
+        let Some(frame) = self.site.missed_after() else {
+            return;
+        };
+        let start = Since { frame, proposal: 0 };
+        let recent = Recent::new(mailbox.id, Instant::now(), start, Some(frame));
+        let key = (mailbox.client_id.clone(), filter.clone());
+        self.tree_mut().recent.handle_resubscribed(key, recent);
+    }
+
     /// Keeps the starts of a session whose copy is about to be dropped. Its client has the frames
     /// before `position`.
     pub(crate) fn keep_starts(&self, client_id: &Bytes, position: u64) {
