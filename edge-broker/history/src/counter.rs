@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 const USUAL_STEPS_MAX: f64 = 10.0;
 /// A growth of more steps than this waits, however high the counter is.
 const LIKELY_STEPS_MAX: f64 = 100.0;
-/// A leap of more steps than this has to move on, because a source may repeat its error value.
+/// A leap of more steps than this is no likelier for being repeated.
 const REPEATED_STEPS_MAX: f64 = 1000.0;
 /// With each step, the earlier ones lose a tenth of their weight.
 const FADING: f64 = 0.9;
@@ -47,11 +47,15 @@ pub struct Evidence {
     pace: f64,
     /// A reading that the next one confirms or refutes.
     waiting: Option<f64>,
+    /// Whether that reading has come again.
+    is_repeated: bool,
     /// The reading at which the counter began or was reset, as long as no step shows its scale.
     unproven: f64,
     last_fall: Option<Fall>,
     /// The highest total from which the counter was reset.
     peak: f64,
+    /// The last growth of more than ten steps that has counted.
+    leap: f64,
 }
 
 /// A fall that has lasted. The counter may still jump back.
@@ -61,10 +65,20 @@ struct Fall {
     until: f64,
     /// The part of a jump back that is no growth, or has been counted already.
     depth: f64,
+    /// By how much a jump back may miss `depth`, if a new total could be as high.
+    miss_max: Option<f64>,
     /// The reading after it. A further fall from there is a part of this one.
     floor: f64,
     /// If it has followed zeros, the number of steps that will still show it to be a true reset.
     steps_left: Option<u8>,
+}
+
+impl Fall {
+    /// Whether a leap of this size takes the counter back to where it was.
+    fn is_undone_by(&self, leap: f64) -> bool {
+        let is_near = |miss_max: f64| (leap - self.depth).abs() <= miss_max.min(self.depth / 10.0);
+        !is_fall(self.depth, leap) && leap <= self.depth * 2.0 && self.miss_max.is_none_or(is_near)
+    }
 }
 
 impl Counter {
@@ -89,8 +103,19 @@ impl Counter {
 
     fn has_likely_leap(&self, level: f64) -> bool {
         let likely = 0.0..=self.pace() * LIKELY_STEPS_MAX;
-        let is_likely = |it: f64| likely.contains(&(it - level)) || it > level && self.has_seen(it);
+        let is_modest = |it| it <= BATCH_MAX || it - level <= self.pace() * REPEATED_STEPS_MAX;
+        let is_total = |it| self.has_seen(it) || self.evidence.is_repeated && is_modest(it);
+        let is_likely = |it: f64| likely.contains(&(it - level)) || it > level && is_total(it);
         self.evidence.waiting.is_some_and(is_likely)
+    }
+
+    /// Whether a leap has to move on, because a source may repeat its error value.
+    fn may_be_error_value(&self, level: f64, reading: f64) -> bool {
+        let (leap, pace) = (reading - level, self.pace());
+        let is_under_way = level > pace * USUAL_STEPS_MAX;
+        let doubles = is_under_way && leap > level.max(pace * LIKELY_STEPS_MAX);
+        let is_huge = reading > BATCH_MAX && leap > pace * REPEATED_STEPS_MAX;
+        (doubles || is_huge) && !self.has_seen(reading)
     }
 
     /// Whether the counter has had a total of about this size before.
@@ -101,6 +126,7 @@ impl Counter {
     /// Accepts or drops the reading that waits, and returns what it adds.
     fn settle(&mut self, level: f64, next: f64) -> f64 {
         let precedes_reset = is_fall(level, next) && self.has_likely_leap(level);
+        self.evidence.is_repeated = self.evidence.waiting == Some(next);
         let Some(waiting) = self.evidence.waiting.take() else {
             return 0.0;
         };
@@ -111,8 +137,7 @@ impl Counter {
         } else if leap < 0.0 {
             is_fall(level, next) && next >= 0.0
         } else {
-            let is_stuck = further == 0.0 && leap > self.pace() * REPEATED_STEPS_MAX;
-            let is_error = is_stuck && waiting > BATCH_MAX && !self.has_seen(waiting);
+            let is_error = further == 0.0 && self.may_be_error_value(level, waiting);
             precedes_reset || (-leap / 10.0..=leap * 2.0).contains(&further) && !is_error
         };
         if !lasts {
@@ -176,8 +201,7 @@ impl Counter {
         self.zeros = 0;
         let growth = reading - level;
         let is_unusual = growth > self.pace() * USUAL_STEPS_MAX;
-        let is_back = |it: &Fall| !is_fall(it.depth, growth) && growth <= it.depth * 2.0;
-        let is_undone = |it: &mut Fall| is_unusual && is_back(it);
+        let is_undone = |it: &mut Fall| is_unusual && it.is_undone_by(growth);
         if let Some(fall) = self.evidence.last_fall.take_if(is_undone) {
             (self.evidence.unproven, self.evidence.peak) = (0.0, 0.0);
             if !is_fall(level + fall.depth, reading) {
@@ -194,6 +218,9 @@ impl Counter {
             // The source may have had no value so far, and now shows the whole register.
             self.evidence.unproven = growth;
             return 0.0;
+        }
+        if is_unusual && self.pace() > 0.0 {
+            self.evidence.leap = growth;
         }
         self.note_step(growth);
         let unproven = take(&mut self.evidence.unproven);
@@ -218,6 +245,7 @@ impl Counter {
         let mut fall = Fall {
             until: if is_shallow { reading } else { level },
             depth: level - reading + growth,
+            miss_max: None,
             floor: reading,
             steps_left: follows_zero.then_some(2),
         };
@@ -226,7 +254,10 @@ impl Counter {
             fall.depth += earlier.depth;
         }
         let is_small_total = follows_zero && fall.depth <= BATCH_MAX;
-        self.evidence.last_fall = (!is_small_total).then_some(fall);
+        fall.miss_max = is_small_total.then_some(pace * LIKELY_STEPS_MAX);
+        // A counter that has got its total in one leap may well do so again.
+        let is_batch = is_small_total && self.evidence.leap > fall.depth / 2.0;
+        self.evidence.last_fall = (!is_batch).then_some(fall);
         if growth > 0.0 && pace > 0.0 {
             self.evidence.peak = self.evidence.peak.max(level);
         }
