@@ -148,9 +148,53 @@ fn a_reading_without_a_usable_time_makes_none_of_a_slow_clock_late() {
         timestamp: "CASE WHEN payload = 20 THEN 12 ELSE timestamp - 600000 END".into(),
         ..bare(peaks(), "max(payload)")
     };
-    let step = run(&config, &readings(&[("a", 0, 20), ("a", 1, 95)]), 0);
-    let later = step.messages.iter().find(|it| it.payload == "95");
-    assert!(later.unwrap().retain);
+    let input = readings(&[("a", 0, 20), ("a", 1, 95), ("a", 11, 96)]);
+    let expected = [
+        "peak/a 0 20 Incomplete",
+        "peak/a -600 95 Incomplete",
+        "peak/a -590 96",
+    ];
+    assert_eq!(shown(&run(&config, &input, 0)), expected);
+}
+
+/// The rows of a device that dates a payload of 21 an hour back, and a higher one a minute later.
+fn rows_of_older_readings(input: &[(&'static str, i64, u32)]) -> Vec<String> {
+    let older = "timestamp - 3600000 + (payload - 21) * 60000";
+    let config = RuleConfig {
+        timestamp: format!("CASE WHEN payload = 95 THEN timestamp + 1 ELSE {older} END"),
+        ..bare(peaks(), "max(payload)")
+    };
+    shown(&run(&config, &readings(input), 0))
+}
+
+#[test]
+fn a_key_follows_a_clock_that_has_gone_back() {
+    let rows = rows_of_older_readings(&[("a", 0, 95), ("a", 10, 21), ("a", 20, 21)]);
+    let expected = [
+        "peak/a 0 95 Incomplete",
+        "peak/a -3590 21 Incomplete",
+        "peak/a -3580 21",
+    ];
+    assert_eq!(rows, expected);
+}
+
+#[test]
+fn the_readings_of_a_buffer_or_a_spool_stay_late() {
+    let buffer = [("a", 0, 95), ("a", 10, 21), ("a", 20, 22), ("a", 30, 23)];
+    let spool = [("a", 40, 95), ("a", 10, 21), ("a", 20, 21), ("a", 30, 21)];
+    for input in [buffer, spool] {
+        let rows = rows_of_older_readings(&input);
+        let late = rows.iter().filter(|it| it.ends_with("Late unretained"));
+        assert_eq!((rows.len(), late.count()), (4, 3), "{rows:?}");
+    }
+}
+
+#[test]
+fn a_buffer_that_is_replayed_between_live_readings_stays_late() {
+    let input = [(0, 95), (30, 95), (40, 21), (50, 21), (60, 95)].map(|(at, it)| ("a", at, it));
+    let rows = rows_of_older_readings(&input);
+    let late = rows.iter().filter(|it| it.ends_with("21 Late unretained"));
+    assert_eq!(late.count(), 2, "{rows:?}");
 }
 
 #[test]

@@ -8,6 +8,8 @@
 //! ```
 //! A track is stored in the step of each row that changes it, so no input is read twice.
 
+mod device_clock;
+
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hasher;
 
@@ -18,6 +20,7 @@ use routes::{Implausible, check_own_time, own_time_header};
 use serde::{Deserialize, Serialize};
 use siphasher::sip128::{Hasher128, SipHasher13};
 
+use self::device_clock::DeviceClock;
 use super::group::{Addition, Extent, Group};
 use super::{Correct, GRACE_MS, Reading, Settings, Windows};
 use crate::engine::steps::{Step, Steps};
@@ -54,9 +57,8 @@ struct Track {
     /// The latest time of any reading.
     newest_ms: Option<i64>,
     counters: Vec<Counter>,
-    /// Whether the newest reading counts by its arrival, for want of an own time.
     #[serde(skip)]
-    is_newest_undated: bool,
+    clock: DeviceClock,
 }
 
 struct Window {
@@ -136,16 +138,17 @@ impl Windows for ByKey {
             return false;
         }
         let period = self.settings.periods.around(time_ms);
+        let arrival_ms = reading.row.timestamp_ms;
+        let track = self.tracks.entry(hash).or_default();
+        if (track.clock).handle_reading(track.newest_ms, time_ms, arrival_ms) {
+            self.follow_stragglers(hash, step);
+        }
         let track = self.tracks.entry(hash).or_default();
         // A time that is far ahead was set by a clock which has been corrected since.
-        let is_ahead = |ms| check_own_time(ms, reading.row.timestamp_ms) == Err(Implausible::Ahead);
+        let is_ahead = |ms| check_own_time(ms, arrival_ms) == Err(Implausible::Ahead);
         let newest_ms = track.newest_ms.filter(|ms| !is_ahead(*ms));
         let is_in_order = newest_ms <= Some(time_ms);
         track.newest_ms = newest_ms.max(Some(time_ms));
-        let is_undated = self.has_own_times && reading.row.own_time_ms.is_none();
-        if is_in_order {
-            track.is_newest_undated = is_undated;
-        }
         addition.count(
             &self.settings.select,
             is_in_order.then_some(&mut track.counters),
@@ -157,11 +160,7 @@ impl Windows for ByKey {
         if (self.open.get(&hash)).is_some_and(|it| it.extent.start_ms != period.start) {
             self.close(hash, step);
         }
-        let track = self.tracks.entry(hash).or_default();
-        track.is_for_stragglers = is_straggler;
-        if is_straggler {
-            track.is_newest_undated = is_undated;
-        }
+        self.tracks.entry(hash).or_default().is_for_stragglers = is_straggler;
         let mut window = self.take_window(hash).unwrap_or_else(|| {
             let has_had_row = newest_ms >= Some(period.start);
             Window::new(&self.settings, reading, (period.start, has_had_row))
@@ -301,7 +300,7 @@ impl ByKey {
         let next = self.next.get(&extent.partition).copied().unwrap_or(0);
         extent.is_partial |= next - extent.first >= INCARNATION_JUMP;
         let is_straggler = (self.tracks.get(&hash)).is_some_and(|it| it.is_for_stragglers);
-        let is_late = is_straggler && !self.is_behind_wrong_time(hash, &extent);
+        let is_late = is_straggler && !self.is_behind_future(hash, &extent);
         let mut row = self.settings.row((extent, is_late), &key, &group);
         if self.has_own_times && check_own_time(extent.start_ms, extent.last_ms).is_ok() {
             row.timestamp_ms = extent.last_ms;
@@ -316,15 +315,29 @@ impl ByKey {
         step.remember(hash, self.encode(hash, None));
     }
 
-    /// Whether the key of a window of stragglers has gone on only by a time that proves nothing:
-    /// one in the future, or an arrival by another clock than the device's.
-    fn is_behind_wrong_time(&self, hash: KeyHash, extent: &Extent) -> bool {
-        let is_future = |ms| self.settings.periods.around(ms).start > extent.last_ms;
-        let is_dated = (self.tracks.get(&hash)).is_none_or(|it| !it.is_newest_undated);
-        let track = self.tracks.get(&hash.map(|byte| !byte));
-        track.is_some_and(|it| {
-            (is_dated && it.is_newest_undated) || it.newest_ms.is_some_and(is_future)
-        })
+    /// Whether the key of a window of stragglers has gone on only to a time in the future.
+    fn is_behind_future(&self, hash: KeyHash, extent: &Extent) -> bool {
+        let Some(track) = self.tracks.get(&hash.map(|byte| !byte)) else {
+            return false;
+        };
+        let present_ms = track.clock.newest_arrival_ms.max(Some(extent.last_ms));
+        let period = track.newest_ms.map(|ms| self.settings.periods.around(ms));
+        period.map(|it| it.start) > present_ms
+    }
+
+    /// Lets a key go on from its stragglers, because its device's clock has gone back.
+    fn follow_stragglers(&mut self, hash: KeyHash, step: &mut Step) {
+        let of_stragglers = hash.map(|byte| !byte);
+        let window = self.take_window(of_stragglers);
+        if self.tracks.remove(&of_stragglers).is_some() {
+            step.remember(of_stragglers, None);
+        }
+        self.tracks.entry(hash).or_default().newest_ms = None;
+        if let Some(window) = window {
+            (self.open.entry(hash)).and_modify(|it| it.extent.is_partial = true);
+            self.close(hash, step);
+            self.put_window(hash, window);
+        }
     }
 }
 
