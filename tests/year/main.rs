@@ -8,7 +8,8 @@
 //! uplink, commands, rules and presence, and serve persistent sessions and consumer groups. After
 //! each event the clients do a round of their work, and the oracle judges it. The workers of a
 //! shared subscription have their own oracle in [`queue`], the rules that publish in [`oven`],
-//! and commands, retained states and wills in [`test_support::control`].
+//! last values in [`greenhouse`], and commands, retained states and wills in
+//! [`test_support::control`].
 //!
 //! All settings are the defaults, except `mqtt.presence_delay_s`, which is 0, and
 //! `storage.bytes_max` and `storage.slice_bytes`: they are small, so that a backlog spans several
@@ -25,6 +26,7 @@
 mod cable;
 mod central;
 mod clients;
+mod greenhouse;
 mod kafka;
 mod meter;
 mod oracle;

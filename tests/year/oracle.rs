@@ -577,7 +577,9 @@ impl Line {
         let entries = status["ledger"]["entries"].as_array().unwrap().iter();
         // Nobody reads the history of presence, and a full log may take it.
         // `control` has its own oracle, which allows no loss to a subscriber that stays.
-        let is_judged = |it: &&Value| it["topic"] != "presence" && it["topic"] != CONTROL;
+        // Of `green`, only the last values matter.
+        let unjudged = ["presence", CONTROL, "green"];
+        let is_judged = |it: &&Value| unjudged.iter().all(|topic| it["topic"] != *topic);
         for entry in entries.filter(is_judged) {
             let text = |field: &str| entry[field].as_str().unwrap_or_default().to_owned();
             let sum = sums.entry(["cause", "uplink", "topic"].map(text));

@@ -18,7 +18,7 @@ use test_support::settle::{self, View, settle};
 
 use crate::cable::Cable;
 use crate::streams::{CONTROL, Reader};
-use crate::{meter, oven, queue};
+use crate::{greenhouse, meter, oven, queue};
 
 /// `storage.bytes_max` of one gateway. The others have up to four times as much.
 pub const LOG_BYTES_MAX: usize = 24 << 20;
@@ -322,7 +322,12 @@ impl Site {
                     text += section;
                 }
             }
-            text.extend([meter::CONFIG, queue::CONFIG, oven::CONFIG]);
+            text.extend([
+                meter::CONFIG,
+                queue::CONFIG,
+                oven::CONFIG,
+                greenhouse::CONFIG,
+            ]);
             fs::write(&machine.file, text).unwrap();
         }
     }

@@ -22,6 +22,7 @@ use test_support::{presence, reserved_address, scratch_in_memory};
 
 use crate::central::Central;
 use crate::clients::{self, Group, PICTURE_BYTES, QUIET_TOPIC, Sensor, Session};
+use crate::greenhouse::Greenhouse;
 use crate::kafka::{Connection, accepted};
 use crate::meter::{self, Meter};
 use crate::oracle::{Dates, Line, Oracle, Time};
@@ -63,6 +64,7 @@ pub struct World {
     sensor: Sensor,
     meter: Meter,
     oven: Oven,
+    greenhouse: Greenhouse,
     queue: Queue,
     control: Control,
     /// The first one comes in every round, and the other one now and then.
@@ -108,6 +110,7 @@ impl World {
             sensor: Sensor::default(),
             meter: Meter::new(),
             oven: Oven::default(),
+            greenhouse: Greenhouse::new(seed),
             queue: Queue::new(seed),
             sessions: [
                 Session::new(Reader::Panel, 5),
@@ -197,9 +200,10 @@ impl World {
         );
         let (events, figures) = (self.history.len() - 1, self.oracle.summary());
         format!(
-            "{}: {events} events until {}, {figures}, {oven}, {}, {} valve commands",
+            "{}: {events} events until {}, {figures}, {oven}, {}, {}, {} valve commands",
             self.title,
             self.now(),
+            self.greenhouse.summary(),
             self.queue.summary(),
             self.control.judge.commands()
         )
@@ -330,6 +334,7 @@ impl World {
     fn set_dates(&mut self, dates: Dates) {
         self.has_wrong_date = dates != Dates::Right;
         self.oracle.set_dates(dates);
+        self.greenhouse.note_wrong_date();
     }
 
     fn set_outage(&mut self, outage: Option<Uplinks>) {
@@ -508,7 +513,28 @@ impl World {
         self.read_on_site(has_visitors);
         self.work_shift(false);
         self.switch();
+        self.tend_greenhouse();
         self.audit();
+    }
+
+    /// Judges the last values and changes some, if all gateways can know of them.
+    fn tend_greenhouse(&mut self) {
+        if !self.site.machines.iter().all(Machine::runs) || self.site.is_whole().is_err() {
+            return;
+        }
+        let machines = &self.site.machines;
+        let at = self.history.len() % machines.len();
+        if !self.history.is_empty() {
+            self.until(|world, now| {
+                world
+                    .greenhouse
+                    .judge(world.site.machines[at].gateway(), now)
+            });
+        }
+        self.until(|world, now| world.greenhouse.change(world.site.machines[at].mqtt(), now));
+        if self.has_wrong_date {
+            self.greenhouse.note_wrong_date();
+        }
     }
 
     fn work_shift(&mut self, drains: bool) {
