@@ -23,9 +23,9 @@ use self::times::Times;
 use crate::line::Coordinates;
 use crate::sort::sort;
 
-const FIELDS_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 256;
-/// The lines of one payload end at this size. Each of them repeats the MQTT topic.
+/// The lines of one payload end at this size. Each of them repeats the MQTT topic, and each field
+/// the keys that lead to it.
 const LINES_BYTES_MAX: usize = 4 << 20;
 /// The tag for the measurement of a payload in line protocol.
 const MEASUREMENT_TAG: &str = "measurement";
@@ -273,12 +273,15 @@ struct Fields<'o> {
     /// The length of `name` before each of its keys.
     outer: Vec<usize>,
     count: usize,
+    /// No field begins once `out` has this length.
+    end: usize,
     has_left_out: bool,
 }
 
 impl<'o> Fields<'o> {
     fn new(out: &'o mut Vec<u8>, tags: &'o Tags) -> Fields<'o> {
         Fields {
+            end: out.len() + LINES_BYTES_MAX,
             out,
             tags,
             name: String::with_capacity(64),
@@ -298,7 +301,7 @@ impl<'o> Fields<'o> {
 
     /// Writes the name of the next field. Returns false if a limit forces the field to be omitted.
     fn begin(&mut self, suffix: &str) -> bool {
-        if self.count == FIELDS_MAX || self.name.len() > NAME_BYTES_MAX {
+        if self.out.len() >= self.end || self.name.len() > NAME_BYTES_MAX {
             self.has_left_out = true;
             return false;
         }

@@ -47,8 +47,8 @@ impl Omissions {
         if self.shortened > 0 {
             let messages = counted(self.shortened, "message");
             notes.push(format!(
-                "{messages} had over 256 fields, too long a name or too many lines, and went \
-                 without those"
+                "{messages} had a name of over 256 bytes or over 4 MiB of fields, and went without \
+                 those"
             ));
         }
         if self.bad_lines > 0 {

@@ -90,13 +90,16 @@ fn no_client_can_add_a_line_a_tag_or_a_field() {
 }
 
 #[test]
-fn a_line_is_not_much_longer_than_its_payload() {
+fn a_line_has_all_fields_up_to_its_size() {
     let numbers = format!("{:?}", [0; 1000]);
     let (text, written) = line(Some("a"), numbers.as_bytes());
     assert_eq!(
         (text.matches("value_").count(), written),
-        (256, Written::Shortened)
+        (1000, Written::Whole)
     );
+    let wide = format!(r#"{{"{}":{:?}}}"#, "a".repeat(200), vec![0; 50_000]);
+    let (text, written) = line(Some("a"), wide.as_bytes());
+    assert_eq!((text.len() >> 20, written), (4, Written::Shortened));
     let long = format!(r#"{{"{}":{numbers},"b":1}}"#, "a".repeat(1000));
     assert_eq!(fields(&long), "b=1");
 }

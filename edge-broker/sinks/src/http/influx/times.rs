@@ -5,8 +5,6 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use payload::Point;
 
-use super::FIELDS_MAX;
-
 /// A line may be this far ahead of its arrival, as prices and forecasts are.
 const AHEAD_MS_MAX: i64 = 31 * 86_400_000;
 
@@ -54,8 +52,7 @@ impl Times {
         // The order of the tags does not matter.
         let tags = point.tags.iter().map(hash).fold(0, u64::wrapping_add);
         let series = hash((&point.measurement, tags));
-        let fields = point.fields.iter().take(FIELDS_MAX);
-        let keys = fields.map(|(name, ..)| hash((series, name)));
+        let keys = point.fields.iter().map(|(name, ..)| hash((series, name)));
         let taken = keys.clone().filter_map(|key| self.taken_ms.get(&key));
         let free_ms = taken.copied().max().unwrap_or(0);
         self.taken_ms.extend(keys.map(|key| (key, free_ms + 1)));
