@@ -29,17 +29,21 @@ fn one_message_in_a_quiet_topic_is_written_after_the_interval_and_is_no_backlog(
         .config(&lake.config(""))
         .clock(&clocks)
         .start();
+    // What is stored before an uplink has started counts as a backlog, and does not wait.
+    publish(&gateway, "door/state", ["closed"]);
+    assert_eq!(lake.assert_once(&gateway, "mqtt"), 1);
+    let earlier = lake.server.names();
     publish(&gateway, "door/state", ["open"]);
     sleep(Duration::from_secs(1));
     clocks.pass(Duration::from_secs(800));
     sleep(Duration::from_secs(2));
-    assert_eq!(lake.server.names(), [""; 0]);
+    assert_eq!(lake.server.names(), earlier);
     assert_eq!(uplink(&gateway, "usb")["waiting"], 1);
     assert_eq!(gateway.status()["alarms"], json!([]));
     clocks.pass(Duration::from_secs(100));
     BOTH.iter().for_each(|name| wait_drained(&gateway, name));
     clocks.pass(HOUR);
-    assert_eq!(lake.assert_once(&gateway, "mqtt"), 1);
+    assert_eq!(lake.assert_once(&gateway, "mqtt"), 2);
 }
 
 #[test]

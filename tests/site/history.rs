@@ -35,11 +35,12 @@ fn a_message_from_a_spool_is_history_and_replaces_no_newer_value() {
     first.kill9();
     publish(&second, "p/gate", "open");
     publish(&second, "p/horn", "off");
-    // A gateway without a leader answers from its log.
-    assert_eq!(last_values(&second), ["p/gate ajar"]);
+    // A gateway without a leader answers from its log and its spool.
+    assert_eq!(last_values(&second), ["p/gate open", "p/horn off"]);
     let mut panel = second.subscriber(&Hello::v3("panel"), "$last/p/#", 0);
     let mut chart = second.subscriber(&Hello::v3("chart"), "$history/1h/p/gate", 0);
-    panel.expect_message("$last/p/gate", b"ajar", false);
+    panel.expect_message("$last/p/gate", b"open", false);
+    panel.expect_message("$last/p/horn", b"off", false);
     second.signal(Signal::STOP);
     let first = network.start(1, "");
     publish(&first, "p/gate", "closed");
@@ -51,8 +52,8 @@ fn a_message_from_a_spool_is_history_and_replaces_no_newer_value() {
         assert_eq!(last_values(gateway), ["p/gate closed", "p/horn off"]);
     }
     publish(&first, "p/gate", "end");
-    for (topic, payload) in [("gate", "closed"), ("horn", "off"), ("gate", "end")] {
-        panel.expect_message(&format!("$last/p/{topic}"), payload.as_bytes(), false);
+    for payload in ["closed", "end"] {
+        panel.expect_message("$last/p/gate", payload.as_bytes(), false);
     }
     for payload in ["ajar", "closed", "open", "end"] {
         chart.expect_message("$history/1h/p/gate", payload.as_bytes(), false);
