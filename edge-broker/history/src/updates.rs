@@ -5,17 +5,19 @@
 
 mod followers;
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use base::{background, lock};
 use bytes::Bytes;
+use edge_site::headers::INPUT_TOPIC;
 use edge_site::{CommittedFrame, FrameReadError, FrameReader, Header, LogPosition, Site};
 
 pub(crate) use self::followers::Followers;
 use self::followers::Search;
 use crate::index::{Candidate, Role, outdates, replaces};
-use crate::kept_copy::{Origin, headers_of};
+use crate::kept_copy::{KEPT, Origin, headers_of};
 use crate::selection::{Tally, batch_bytes, everywhere};
 use crate::{Direction, Filter, Found, History, Selection, Snapshot, go_on_if};
 
@@ -74,6 +76,12 @@ impl Update {
         let header =
             |it: &Header| size_of_val(it) + it.key.len() + it.value.as_ref().map_or(0, Bytes::len);
         self.topic.len() + self.payload.len() + self.headers.iter().map(header).sum::<usize>()
+    }
+
+    /// The further MQTT topics whose denials cover it.
+    pub fn input_topics(&self) -> impl Iterator<Item = &[u8]> {
+        let named = self.headers.iter().filter(|it| it.key == INPUT_TOPIC);
+        named.filter_map(|it| it.value.as_deref())
     }
 
     fn is_kept(&self) -> bool {
@@ -198,7 +206,7 @@ impl Drop for Updates {
 fn updates_in(frame: &CommittedFrame, selection: &Selection) -> Vec<Update> {
     let mut updates = Vec::new();
     let mut take = |found: &Found<'_>| {
-        // A reader has had the message of a kept copy already.
+        // A reader has had the message of a kept copy already, or has it by `kept_from`.
         let update = Update::of(found, selection.snapshot.site());
         updates.extend(update.filter(|it| !it.is_kept()));
         ControlFlow::Continue(())
@@ -212,6 +220,25 @@ impl Snapshot {
     fn updates_of(&self, filter: Filter) -> Selection {
         let all = self.messages_and_copies().for_subscribers();
         all.matching(Some(filter))
+    }
+
+    /// The present kept copies that were written from a frame on, each with the frame of its
+    /// message. A reader that begins in the past may no longer find that message. It blocks.
+    pub fn kept_from(&self, first_frame: u64, filter: Filter) -> Vec<(u64, Update)> {
+        let copies = self.records(|topic| &*topic.name == KEPT).for_subscribers();
+        let start = Some(LogPosition::start_of(first_frame));
+        let mut reader = copies
+            .matching(Some(filter))
+            .read(Direction::Forwards, start);
+        let mut newest = BTreeMap::new();
+        while !reader.is_done() {
+            reader.step(&mut |found| {
+                newest.extend(Update::of(found, self.site()).map(|it| (it.topic.clone(), it)));
+                ControlFlow::Continue(())
+            });
+        }
+        let values = newest.into_values().filter(|it| !it.candidate.clears);
+        values.map(|it| (it.origin().frame, it)).collect()
     }
 
     /// Searches the log backwards for the last value of one topic before a position. It blocks.

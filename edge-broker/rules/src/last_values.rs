@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex};
 
-use base::lock;
+use base::{background, lock};
 use edge_site::{Held, LogPosition, ReadError, TopicId};
 use history::{Filter, History, Update, Updates};
 use kafka_wire::Bytes;
@@ -57,9 +57,8 @@ impl LastValueCache {
             held: Held::of(history.site().memory().kept()),
         };
         let snapshot = history.snapshot().await.map_err(|_| ReadError::Stopping)?;
-        let mut values = snapshot
-            .before(first_frame)
-            .last_values(filter, Bytes::new());
+        let mut values =
+            (snapshot.clone().before(first_frame)).last_values(filter.clone(), Bytes::new());
         while !values.is_done() {
             cache.charge();
             let site = history.site().clone();
@@ -69,6 +68,10 @@ impl LastValueCache {
                 lock(&cache.table).insert(update.topic.clone(), Some((order, update)));
             }
         }
+        let kept = background::unblock(move || snapshot.kept_from(first_frame, filter)).await;
+        let in_place = |(frame, update)| ((frame, 2, 0, 0), update);
+        cache.pending.extend(kept.into_iter().map(in_place));
+        cache.pending.make_contiguous().sort_by_key(|it| it.0);
         cache.charge();
         Ok(cache)
     }

@@ -269,3 +269,29 @@ fn a_setpoint_outlasts_a_camera_and_a_restart_and_no_older_one_returns() {
     panel.expect_message("$last/zone/1/setpoint", b"21", false);
     assert_eq!(others(&gateway)[3], json!(21));
 }
+
+#[test]
+fn a_rule_that_begins_with_older_input_gets_a_setpoint_that_was_kept_later() {
+    let folder = scratch();
+    let layout = "[[route]]\nfilter = 'zone/+/setpoint'\ntopic = 'settings'\n";
+    let setup = Setup::on(folder.path()).config(layout);
+    let keeping = "[[rule]]\nname = 'keeping'\nfrom = 'mqtt'\nto = 'kept'\n\
+                   select = \"latest('zone/1/setpoint') AS other\"\n";
+    let gateway = setup.start();
+    send(&gateway, &["zone/1/setpoint 20", "zone/1/temp 1"]);
+    gateway.stop();
+    let setup = setup.config(keeping);
+    let gateway = setup.start();
+    wait_until("the setpoint is copied", SOON, || {
+        gateway
+            .log_now("_edge_last")
+            .is_some_and(|it| !it.is_empty())
+    });
+    gateway.command("topic delete settings --yes");
+    gateway.stop();
+
+    let from_the_start = pairs(SETPOINT) + "start = 'oldest'\n";
+    let gateway = setup.config(&from_the_start).start();
+    feed(&gateway, &["zone/1/temp 2"]);
+    assert_eq!(others(&gateway), [json!(20), json!(20)]);
+}
