@@ -20,7 +20,7 @@ use std::{
 };
 
 use kafka_wire::{
-    Bytes, CopyVerdict, Producer, RecordBatch,
+    Bytes, ClientMarks, Producer, RecordBatch,
     protocol::{
         ApiKey, PartitionProduceData, ProduceRequest as WireProduce, ProduceResponse,
         ProtocolError, TopicProduceData, parse_response,
@@ -341,7 +341,7 @@ fn data(
     });
     PartitionProduceData {
         index: partition,
-        records: Some(batch.with_copy_verdict(CopyVerdict::Open).into_bytes()),
+        records: Some(batch.with_marks(ClientMarks::default()).into_bytes()),
         producer: Some(producer),
     }
 }

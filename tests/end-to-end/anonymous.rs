@@ -3,12 +3,13 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
+use std::time::Duration;
 
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Gateway, Setup, on_terminal};
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::raw_kafka::topics::metadata_of;
 use test_support::raw_kafka::{self, frame_of};
-use test_support::{assert_contains, scratch, secret_file};
+use test_support::{assert_contains, assert_contains_all, eventually, scratch, secret_file};
 
 const NOT_AUTHORIZED: u8 = 5;
 const LISTENERS: &str = "[[mqtt.listener]]\naddress = '127.0.0.1:0'\n\
@@ -127,4 +128,59 @@ fn connected_clients_follow_the_key_through_reloads() {
     gateway.command("reload");
     device.until_closed(SOON).unwrap();
     assert!(!is_answered(&mut consumer));
+}
+
+#[test]
+fn the_first_user_names_whom_it_disconnects_and_asks_at_a_terminal() {
+    let dir = scratch();
+    let listeners = format!("{LISTENERS}[[mqtt.listener]]\naddress = '127.0.0.1:0'\n");
+    let listeners = listeners + "allow_anonymous = 'loopback'\n";
+    let gateway = Setup::on(dir.path()).listeners(&listeners).start();
+    let mut zigbee = gateway.connect(&Hello::v3("zigbee2mqtt"));
+    let mut staying = Client::connect(gateway.listener("mqtt", 1), &Hello::v3("node-red"));
+    let mut consumer = gateway.kafka();
+    assert!(is_answered(&mut consumer));
+    staying.publish_acked("home/flow", b"1");
+    zigbee.publish_acked("home/temp", b"20");
+
+    let asked = on_terminal(dir.path(), &["user", "add", "app"], "n");
+    let parts = ["\"zigbee2mqtt\" (mqtt)", "(kafka)", "[y/N]", "nothing was"];
+    assert_contains_all(&asked, &parts);
+    assert!(!asked.contains("node-red"), "{asked}");
+    zigbee.publish_acked("home/temp", b"21");
+
+    // A script is only warned.
+    let added = gateway.run(&["user", "add", "app"]);
+    assert!(added.status.success(), "{added:?}");
+    assert_contains(&String::from_utf8_lossy(&added.stderr), "zigbee2mqtt");
+    zigbee.until_closed(SOON).unwrap();
+    staying.publish_acked("home/flow", b"2");
+    let second = on_terminal(dir.path(), &["user", "add", "other"], "n");
+    assert!(!second.contains("[y/N]"), "{second}");
+}
+
+#[test]
+fn a_local_client_that_keeps_being_refused_raises_an_alarm_also_with_a_password_file() {
+    let folder = scratch();
+    let file = secret_file(&folder.path().join("passwd"), "");
+    let config = format!("[mqtt]\npassword_file = {file:?}");
+    let gateways = [Gateway::fresh(), Setup::fresh().config(&config).start()];
+    gateways[0].add_user("app", "");
+    let knock = |gateway: &Gateway| {
+        let code = Client::connack_code(gateway.mqtt(), &Hello::v3("zigbee2mqtt"));
+        assert_eq!(code, NOT_AUTHORIZED);
+        gateway.alarm("accounts.refused")
+    };
+    assert_eq!(gateways.each_ref().map(knock), [None, None]);
+    let alarms = eventually("both raise it", Duration::from_secs(90), || {
+        let [first, second] = gateways.each_ref().map(knock);
+        Some([first?, second?])
+    });
+    for (gateway, alarm) in gateways.iter().zip(alarms) {
+        let parts = ["zigbee2mqtt", "edge-broker user add", "loopback", "proxy"];
+        assert_contains_all(&alarm.to_string(), &parts);
+        let public = gateway.get("/status").1;
+        assert_contains_all(&public, &["accounts.refused", "degraded"]);
+        assert!(!public.contains("zigbee2mqtt"), "{public}");
+    }
 }

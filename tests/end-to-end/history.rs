@@ -313,6 +313,51 @@ fn the_readers_are_limited_and_their_places_come_back() {
 }
 
 #[test]
+fn one_user_leaves_readers_for_the_others_and_its_returning_session_waits_for_one() {
+    let gateway = Setup::fresh().local_anonymous().start();
+    publish_all(&gateway, &[("a", "1")]);
+    let rights = "--subscribe # --subscribe $last/#";
+    let [password, other] = ["app", "other"].map(|name| gateway.add_user(name, rights));
+    let panel = Hello::v3("panel").persistent().login("app", &password);
+    let mut away = gateway.subscriber(&panel, "$last/a", 0);
+    assert_eq!(lines(&mut away, 1), ["$last/a 1"]);
+    away.leave();
+
+    // Packets that come in one write count together.
+    let mut greedy = gateway.connect(&Hello::v5("greedy").login("app", &password));
+    let packets = (101..=240).map(|id| mqtt::subscribe(5, id, &[(&format!("$last/{id}"), 0)]));
+    greedy.send(&Vec::from_iter(packets).concat());
+    assert_eq!(greedy.subscribe(&[("end", 0)]), [0]);
+    let mut other = gateway.subscriber(&Hello::v5("other").login("other", &other), "$last/a", 0);
+    assert_eq!(lines(&mut other, 1), ["$last/a 1"]);
+
+    let (mut back, is_present) = Client::resume(gateway.mqtt(), &panel);
+    assert!(is_present);
+    gateway.wait_for_line("until a place is free", SOON);
+    assert_eq!(back.subscribe(&[("$last/a", 0)]), [0x80]);
+    greedy.disconnect();
+    assert_eq!(lines(&mut back, 1), ["$last/a 1"]);
+}
+
+#[test]
+fn an_imported_record_belongs_to_the_last_of_its_mqtt_topics() {
+    let (gateway, folder) = (Gateway::fresh(), scratch());
+    let line = serde_json::json!({
+        "topic": "mqtt", "timestamp_ms": 1_795_252_323_120_i64, "key": "hall/f", "value": "70.7",
+        "headers": [["mqtt.topic", "hall/c"], ["mqtt.client_id", "c"], ["mqtt.topic", "hall/f"]],
+    });
+    let file = folder.path().join("export.jsonl");
+    std::fs::write(&file, line.to_string()).unwrap();
+    gateway.ask(&["import", "messages", file.to_str().unwrap()]);
+    let (table, other) = (folder.path().join("export.csv"), Gateway::fresh());
+    std::fs::write(&table, gateway.command("export mqtt --format csv")).unwrap();
+    other.ask(&["import", "messages", table.to_str().unwrap()]);
+    for gateway in [gateway, other] {
+        assert!(gateway.command("last hall/#").ends_with(" hall/f 70.7\n"));
+    }
+}
+
+#[test]
 fn a_missing_or_damaged_index_is_made_again_in_idle_time() {
     let folder = scratch();
     let setup = Setup::on(folder.path()).config("[storage]\nslice_bytes = '1MiB'");

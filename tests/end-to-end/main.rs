@@ -77,6 +77,7 @@ mod transactions;
 mod unacknowledged;
 mod unstored;
 mod uplinks;
+mod utf_16;
 mod verify;
 mod version_0_1;
 mod windows;

@@ -1,12 +1,14 @@
 //! What the HTTP port shows without a login has no text from a server, a command or a payload.
 
+use std::net::SocketAddr;
+
 use serde_json::json;
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Gateway, Setup, get};
 use test_support::gateways::raises;
 use test_support::http_server::{self, Response};
 use test_support::mqtt::SOON;
 use test_support::page::Tab;
-use test_support::{assert_contains, eventually, wait_until};
+use test_support::{assert_contains, eventually, scratch, wait_until};
 
 /// No time, port or count looks like this.
 const SECRET: &str = "pin-4711-x";
@@ -71,4 +73,36 @@ fn the_error_of_a_token_command_needs_a_login() {
     let gateway = Setup::fresh().config(&config).start();
     gateway.command("publish door/state open");
     assert_contains(&hides_the_secret(&gateway), "central.auth");
+}
+
+#[test]
+fn other_machines_see_no_path_without_a_login() {
+    let mut own = host::machine::own_addresses().into_iter();
+    let Some(address) = own.find(|it| it.is_ipv4() && !it.is_loopback()) else {
+        return test_support::leave_out("a network address");
+    };
+    let dir = scratch();
+    let folder = dir.path().join(SECRET);
+    std::fs::create_dir(&folder).unwrap();
+    let file = folder.join("gateway.toml");
+    let config = "[admin]\nhttp = '0.0.0.0:0'\n[[mqtt.listener]]\naddress = '127.0.0.1:0'\n\
+                  [[kafka.listener]]\naddress = '127.0.0.1:0'\n";
+    std::fs::write(&file, config).unwrap();
+    let gateway = Setup::on(&folder.join("data")).file(&file).start();
+    std::fs::write(&file, "mistake").unwrap();
+    gateway.refusal(&["reload"]);
+    let answers = |address| {
+        let host = SocketAddr::new(address, gateway.http().port());
+        let overview = eventually("the overview has the alarm", SOON, || {
+            let text = Tab::at(host).ok("status", &json!({})).to_string();
+            text.contains("config.rejected").then_some(text)
+        });
+        [get(host, "/status").unwrap().1, overview]
+    };
+    for answer in answers([127, 0, 0, 1].into()) {
+        assert_contains(&answer, file.to_str().unwrap());
+    }
+    for answer in answers(address) {
+        assert!(!answer.contains(SECRET), "{answer}");
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello, Packet, SOON, unsubscribe};
+use test_support::mqtt::{Client, Hello, Packet, SOON, subscribe, unsubscribe};
 
 const STATE: &str = "line/1/state";
 const COUNT: &str = "line/1/count";
@@ -218,4 +218,56 @@ fn messages_are_counted_when_a_client_leaves_right_behind_its_unsubscribe() {
     let mut client = gateway.connect(&panel());
     assert_eq!(counts_received(&mut client, &mut device), sent);
     gateway.expect_counted("unsubscribed", 1000 - sent);
+}
+
+/// Gives up the filter of the counts and subscribes to `filter`, in one write with a PINGREQ.
+fn renewal(filter: &str) -> Vec<u8> {
+    let again = subscribe(4, 0x7f01, &[(filter, 1)]);
+    [unsubscribe(4, 0x7f00, "line/+/count"), vec![0xc0, 0], again].concat()
+}
+
+#[test]
+fn messages_wait_for_a_filter_that_is_given_up_and_made_again_in_one_write() {
+    for (filter, then) in [
+        ("line/+/count", "stays"),
+        ("line/+/count", "leaves at once"),
+        ("line/+/count", "is killed"),
+        ("line/#", "stays"),
+        ("line/#", "leaves at once"),
+    ] {
+        let setup = Setup::fresh();
+        let (mut gateway, mut device) = gateway_with_waiting_counts(&setup);
+        let mut client = gateway.connect(&panel());
+        if then == "leaves at once" {
+            client.send(&[renewal(filter), vec![0xe0, 0]].concat());
+            client.until_closed(SOON).unwrap();
+        } else {
+            client.send(&renewal(filter));
+            client.wait(|packet| matches!(packet, Packet::Suback { .. }));
+        }
+        if then == "is killed" {
+            gateway.kill9();
+            gateway = setup.start();
+            device = gateway.connect(&Hello::v3("device"));
+        }
+        if then != "stays" {
+            client = gateway.connect(&panel());
+        }
+        let received = counts_received(&mut client, &mut device);
+        assert_eq!(received, 1000, "{filter} {then}");
+        gateway.expect_counted("unsubscribed", 0);
+    }
+}
+
+#[test]
+fn a_clean_session_keeps_its_messages_when_it_renews_a_filter_in_one_write() {
+    let gateway = Gateway::fresh();
+    let mut client = gateway.connect(&Hello::v3("panel"));
+    client.subscribe(&[("line/+/count", 1), ("line/2/#", 1), ("end", 1)]);
+    let mut device = gateway.connect(&Hello::v3("device"));
+    // So many do not fit into its mailbox, and wait in the log.
+    publish_counts(&mut device, COUNT, 5000);
+    publish_counts(&mut device, "line/2/count", 10);
+    client.send(&renewal("line/+/count"));
+    assert_eq!(counts_received(&mut client, &mut device), 5000);
 }

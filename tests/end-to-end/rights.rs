@@ -5,6 +5,7 @@
 mod devices;
 mod kafka;
 mod oracle;
+mod outputs;
 mod removals;
 mod sessions;
 

@@ -9,9 +9,16 @@ mod chunks;
 mod query;
 #[path = "../../edge-broker/mqtt-door/src/listener/http/request.rs"]
 mod request;
+#[path = "../../edge-broker/history/src/answer/subject.rs"]
+mod subject;
 
 use libfuzzer_sys::fuzz_target;
 use request::Body;
+
+// The parser needs only this type of the package `history`, which would bring the whole log along.
+extern crate self as history;
+
+use subject::Subject;
 
 fuzz_target!(|data: &[u8]| {
     check_head(data);
@@ -26,11 +33,11 @@ fuzz_target!(|data: &[u8]| {
 const WITH_CHUNKS: &[u8] = b" HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
 
 fn check_head(bytes: &[u8]) {
-    let Ok(Some(parsed)) = request::parse(bytes, false) else {
+    let Ok(Some(parsed)) = request::parse(bytes, false, &[]) else {
         return;
     };
     assert!(parsed.topic.len() < request::HEAD_BYTES_MAX);
-    let incomplete = request::parse(&bytes[..parsed.head_bytes - 1], false);
+    let incomplete = request::parse(&bytes[..parsed.head_bytes - 1], false, &[]);
     assert!(matches!(incomplete, Ok(None)));
     let head = String::from_utf8_lossy(&bytes[..parsed.head_bytes]).to_ascii_lowercase();
     assert!(!(head.contains("\ntransfer-encoding:") && head.contains("\ncontent-length:")));

@@ -1,4 +1,4 @@
-//! Kafka Streams, Kafka Connect and Spring, with a gateway as their only broker.
+//! Kafka Streams, Kafka Connect, MirrorMaker 2 and Spring, with a gateway as their only broker.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use crate::broker::{Broker, create_topic, metric};
-use crate::clients::{JAVA_4, consume, produce};
+use crate::clients::{JAVA_4, consume, produce, sorted};
 use test_support::bridged::Subscriber;
 use test_support::kafka::short_lived_jvm;
 use test_support::process::{Process, TIMEOUT};
@@ -149,16 +149,63 @@ fn the_retries_of_a_spring_listener_switch_no_device() {
 }
 
 #[test]
-fn the_dead_letters_of_a_connect_sink_switch_no_device() {
+fn the_dead_letters_of_a_connect_sink_and_mirrored_records_switch_no_device() {
     let sink = "name=sink\nconnector.class=FileStreamSink\nfile=out.txt\ntopics=mqtt\n\
                 value.converter=org.apache.kafka.connect.json.JsonConverter\n\
                 errors.tolerance=all\nerrors.deadletterqueue.topic.name=letters\n\
                 errors.deadletterqueue.context.headers.enable=true\n";
     heater_stays_off_after(|broker| {
         create_topic(&broker.gateway, "letters", 1);
-        connect(broker, &[sink]).until("both dead letters", |_| {
-            let name = "kafka_topic_partition_current_offset";
-            metric(&broker.gateway, name, &["topic=\"letters\""]).filter(|end| *end == 2)
-        });
+        let (address, bytes) = (&broker.address, "org.apache.kafka.connect.converters");
+        let mirror = format!(
+            "name=mirror\nconnector.class=MirrorSourceConnector\ntopics=mqtt\n\
+             source.cluster.alias=north\nsource.cluster.bootstrap.servers={address}\n\
+             target.cluster.alias=south\ntarget.cluster.bootstrap.servers={address}\n\
+             key.converter={bytes}.ByteArrayConverter\nvalue.converter={bytes}.ByteArrayConverter\n"
+        );
+        let mut worker = connect(broker, &[sink, &mirror]);
+        for topic in ["topic=\"letters\"", "topic=\"north.mqtt\""] {
+            worker.until(&format!("both copies with {topic}"), |_| {
+                let name = "kafka_topic_partition_current_offset";
+                metric(&broker.gateway, name, &[topic]).filter(|end| *end == 2)
+            });
+        }
+        expect_withheld(broker, &[("north.mqtt", 2)]);
     });
+}
+
+/// Checks that `status` names these topics and the header to remove, and raises no alarm.
+fn expect_withheld(broker: &Broker, counts: &[(&str, u64)]) {
+    let gateway = &broker.gateway;
+    gateway.expect_counted("withheld_copy", counts.iter().map(|it| it.1).sum());
+    let status = gateway.command("status");
+    for (topic, count) in counts {
+        assert_contains(&status, &format!("{count} of {topic}: withheld from MQTT"));
+    }
+    assert_contains(&status, "remove the header mqtt.client_id");
+    assert_eq!(gateway.alarm("messages.dropped"), None);
+}
+
+#[test]
+fn a_stream_job_publishes_by_its_last_header_and_its_withheld_copies_are_counted() {
+    let broker = Broker::start();
+    create_topic(&broker.gateway, "orders", 1);
+    let mut hall = Subscriber::new(broker.gateway.mqtt(), &["hall/#"]);
+    broker.gateway.command("publish hall/celsius 20");
+    let mut java = JAVA_4.program("Thermostat");
+    let mut job = Process::start(java.arg(&broker.address).arg(broker.path("state")));
+    for (topic, end) in [("topic=\"mqtt\"", 3), ("topic=\"orders\"", 2)] {
+        job.until(&format!("the outputs with {topic}"), |_| {
+            let name = "kafka_topic_partition_current_offset";
+            metric(&broker.gateway, name, &[topic]).filter(|it| *it == end)
+        });
+    }
+    broker.gateway.command("publish hall/end 1");
+    let published = [
+        "hall/blind/set down",
+        "hall/celsius 20",
+        "hall/light/set off",
+    ];
+    assert_eq!(sorted(hall.until("hall/end 1")), published);
+    expect_withheld(&broker, &[("mqtt", 1), ("orders", 1)]);
 }

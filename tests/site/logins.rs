@@ -1,7 +1,7 @@
 //! A join leaves the site's users as they are, and first names the logins that it changes.
 
 use test_support::gateway::{Gateway, on_terminal};
-use test_support::gateways::{AGREED, Network, invite, members};
+use test_support::gateways::{AGREED, Network, found, invite, members};
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::{assert_contains, assert_contains_all, scratch, secret_file, wait_until};
 
@@ -137,4 +137,26 @@ fn the_first_users_of_a_site_come_with_a_warning_and_yes_skips_the_question() {
         "{said}"
     );
     wait_until("the new user", AGREED, || may_connect(&first, &sensor));
+}
+
+#[test]
+fn the_mark_of_a_removal_enters_a_site_only_with_its_user() {
+    let network = Network::new();
+    let [first, second] = network.singles("");
+    first.command("user add both --no-password");
+    for name in ["both", "own"] {
+        for step in ["add", "remove", "add"] {
+            second.ask(&["user", step, name]);
+        }
+    }
+    found([&first, &second]);
+    wait_until("the site has the users", AGREED, || {
+        first.command("user list").contains("own")
+    });
+    let has_mark = |name: &str| {
+        let made = first.json(&format!("certificate client {name}"));
+        let file = made["cert_file"].as_str().unwrap();
+        door::accounts::Removal::before(&base::certificates(file, "").unwrap()[0]).is_some()
+    };
+    assert_eq!(["both", "own"].map(has_mark), [false, true]);
 }

@@ -146,3 +146,33 @@ fn copies_and_imported_history_are_withheld_once_every_gateway_is_updated() {
     let imported = || drop(gateways[1].ask(&import));
     assert_eq!(delivered(gateways.each_ref(), &imported), [[""; 0]; 2]);
 }
+
+#[test]
+fn an_import_in_the_hour_after_an_update_says_how_long_to_wait_and_keeps_the_way_back() {
+    let network = Network::new();
+    let old = |number| network.setup(number, "").at_level(10).start();
+    let [first, second] = network.site(old);
+    let dir = test_support::scratch();
+    let file = dir.path().join("history.csv");
+    std::fs::write(&file, "time,topic,value\n2026-11-21,hall/celsius,old\n").unwrap();
+    let import = ["import", "messages", file.to_str().unwrap()];
+    both_vote(&first);
+    second.stop();
+    let second = network.start(2, "");
+    both_vote(&second);
+    first.stop();
+    let first = network.start(1, "");
+    both_vote(&first);
+    for gateway in [&first, &second] {
+        eventually("it names the wait", AGREED, || {
+            gateway
+                .refusal(&import)
+                .find(" minutes, and run this again")
+        });
+    }
+    second.stop();
+    let second = old(2);
+    both_vote(&second);
+    publish(&second, "back");
+    test_support::gateways::has(&first, &["back"]);
+}

@@ -27,14 +27,20 @@ impl Asker {
         Asker { address, login }
     }
 
-    /// Sends a request such as `GET /last/a`. A chunked body has to end with its last chunk.
-    pub fn send(&self, request: &str, headers: &str) -> Response {
+    /// Sends a request such as `GET /last/a`, and reads nothing.
+    pub fn begin(&self, request: &str, headers: &str) -> TcpStream {
         let mut socket = TcpStream::connect(self.address).unwrap();
         socket
             .set_read_timeout(Some(Duration::from_secs(120)))
             .unwrap();
         let request = format!("{request} HTTP/1.1\r\n{}{headers}\r\n", self.login);
         socket.write_all(request.as_bytes()).unwrap();
+        socket
+    }
+
+    /// Sends a request and reads its response. A chunked body has to end with its last chunk.
+    pub fn send(&self, request: &str, headers: &str) -> Response {
+        let socket = self.begin(request, headers);
         let (mut socket, mut head, mut body) = (BufReader::new(socket), String::new(), Vec::new());
         while socket.read_line(&mut head).unwrap() > 2 {}
         while head.contains("chunked") {

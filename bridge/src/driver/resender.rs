@@ -42,7 +42,10 @@ fn view(bridge: &Bridge, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(Vie
         let viewer = match &stored.batch {
             Some(batch) => routes.viewer_of(&topic.name, batch),
             // A dead letter has lost its batch, so only its headers show who wrote it.
-            None => routes.viewer(&topic.name, View::of_own(record).kind() == Kind::Other),
+            None => {
+                let is_of_client = View::of_own(record).kind() == Kind::Other;
+                routes.viewer(&topic.name, is_of_client.then(Default::default))
+            }
         };
         act(viewer.view(record));
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::date::AGREED_MS;
 use door::filter_matches;
-use edge_site::headers::{CORRELATION_DATA, EXPIRY_S, TOPIC};
+use edge_site::headers::{CORRELATION_DATA, EXPIRY_S, TopicRules, topic_header};
 use edge_site::{Header, Record, RecordView, Topic, TopicPartition, Unpacked, record_bytes};
 use kafka_wire::Bytes;
 use serde_json::{Value, json};
@@ -246,7 +246,8 @@ fn receipt_record(now_ms: i64, id: &str, command: Option<&RecordView<'_>>, json:
 }
 
 fn topic_of<'r>(record: &RecordView<'r>) -> Option<&'r [u8]> {
-    record.header(TOPIC).or(record.key)
+    let named = topic_header(record, TopicRules::LastHeader);
+    named.flatten().or(record.key)
 }
 
 fn quoted(bytes: Option<&[u8]>) -> Option<Bytes> {

@@ -14,8 +14,8 @@ pub use self::settings::{Holds, LEFT_OUT, SECRET_FILES, Setting, SettingSource};
 use super::record::Blob;
 pub use crate::config_state::{ConfigState, LastReload, Outcome};
 pub use clients::{
-    ClearRetained, Cleared, Client, ClientKind, Connected, Gone, Kick, Kicked, List, ListRequest,
-    RetainedMessage, Session, SessionState, Subscription,
+    ClearRetained, Cleared, Client, ClientKind, Connected, Gone, Guests, Kick, Kicked, List,
+    ListRequest, RetainedMessage, Session, SessionState, Subscription,
 };
 pub use dashboard::Ticket;
 pub use dashboard::{Earlier, EarlierPoint, Figures};
@@ -101,6 +101,10 @@ pub mod path {
     pub const PASSWORD: &str = "/users/password";
     /// [`super::ByName`] → [`super::ByName`].
     pub const REMOVE_USER: &str = "/users/remove";
+    /// [`super::ByName`] → `Option<Removal>`, the last removal of a user of that name.
+    pub const LAST_REMOVAL: &str = "/users/removal";
+    /// `()` → [`super::Guests`].
+    pub const GUESTS: &str = "/users/guests";
     /// `()` → `Vec<GroupInfo>`.
     pub const GROUPS: &str = "/groups/list";
     /// [`super::SetGroup`] → [`super::GroupInfo`].

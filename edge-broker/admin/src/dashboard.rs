@@ -60,7 +60,7 @@ use crate::api::{Earlier, Setting, Ticket};
 use crate::http::{self, Body, Peer, Refused, parse};
 use crate::level::Level;
 use crate::report::Report;
-use crate::status::public;
+use crate::status::{paths, public};
 
 /// The maximum number of rows in one response.
 const ROWS_MAX: usize = 100;
@@ -309,9 +309,14 @@ impl Dashboard {
                         if !visitor.is_some_and(|it| it.has(Level::View)) {
                             report = Arc::new(public::report(Report::clone(&report)));
                         }
+                        if !sees_paths {
+                            let data = Some(&*app.facts.data);
+                            report = Arc::new(paths::hide(Arc::unwrap_or_clone(report), data));
+                        }
                         without_secrets(app, lists::overview(&report))
                     }
-                    Err(starting) => lists::overview(starting),
+                    Err(starting) if sees_paths => lists::overview(starting),
+                    Err(starting) => lists::overview(&paths::hide(Report::clone(starting), None)),
                 };
                 let login = self.logins.describe(visit, headers);
                 let terminal = self.program.get().filter(|_| sees_paths);

@@ -7,6 +7,7 @@ pub mod drift;
 pub mod fallbacks;
 pub mod forecast;
 pub mod members;
+pub mod paths;
 pub mod peers;
 pub mod public;
 pub mod rates;

@@ -209,6 +209,12 @@ alarms! {
         "A `password_file` or `acl_file` of `[mqtt]` or of a listener cannot be used.",
         "The users and rights that were read last stay in force. After a restart there are none.",
         "Fix the line that the alarm names. The file is reloaded automatically.";
+    AccountsRefused = "accounts.refused", Failure, ShownWith("logins"),
+        "A program on this machine keeps being refused, because it has no login.",
+        "That program can neither publish nor read.",
+        "Give it a user with `edge-broker user add NAME`, or \
+         [admit it without one](security.md#who-may-connect). The alarm ends within six minutes \
+         of the last refusal.";
     MqttCertificate = "mqtt.certificate", Warning, FoundBy("certificate"),
         "A listener's certificate expires within 30 days and is in the last quarter of its life, \
          or its files cannot be used.",

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!  certificate ─ body ─┬─ version ──▶ is_version_1, with_version
-//!                      ├─ issuer ───▶ is_issued_by
+//!                      ├─ issuer ───▶ is_issued_by, issuer_name
 //!                      ├─ validity ─▶ not_after
-//!                      ├─ subject ──▶ common_name
+//!                      ├─ subject ──▶ common_name, unit_name
 //!                      ├─ key ──────▶ public_key
 //!                      └─ extensions ─ alternative names ─▶ alternative_name, host_names
 //! ```
@@ -21,9 +21,24 @@ use der::{Decode, Encode, Tag, TagNumber, Tagged};
 ///
 /// Two names would let a client choose the one that it is known by.
 pub fn common_name(certificate: &[u8]) -> Option<String> {
+    attribute(field(certificate, SUBJECT)?, COMMON_NAME)
+}
+
+/// The subject's organizational unit (OU), or `None` unless there is exactly one and it is text.
+pub fn unit_name(certificate: &[u8]) -> Option<String> {
+    attribute(field(certificate, SUBJECT)?, UNIT_NAME)
+}
+
+/// The issuer's common name, or `None` unless there is exactly one and it is text.
+pub fn issuer_name(certificate: &[u8]) -> Option<String> {
+    attribute(field(certificate, ISSUER)?, COMMON_NAME)
+}
+
+/// The only attribute with this object identifier in a subject or an issuer.
+fn attribute(holder: AnyRef<'_>, identifier: &[u8]) -> Option<String> {
     let mut names = Vec::new();
-    for set in elements(field(certificate, SUBJECT)?.value())? {
-        names.extend(values_of(COMMON_NAME, set)?);
+    for set in elements(holder.value())? {
+        names.extend(values_of(identifier, set)?);
     }
     let [name] = names[..] else { return None };
     let name = AnyRef::from_der(name).ok()?;
@@ -266,8 +281,9 @@ const VALIDITY: usize = 3;
 const SUBJECT: usize = 4;
 const PUBLIC_KEY: usize = 5;
 
-/// Object identifiers: 2.5.4.3, 2.5.29.17 and 2.5.29.30.
+/// Object identifiers: 2.5.4.3, 2.5.4.11, 2.5.29.17 and 2.5.29.30.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
+const UNIT_NAME: &[u8] = &[0x55, 0x04, 0x0b];
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
 const NAME_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x1e];
 

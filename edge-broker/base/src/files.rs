@@ -6,9 +6,10 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use rustix::process::{getegid, getgroups};
+
+use crate::text_reader;
 
 /// The largest file that is read. This is twenty times the size of a bundle of all public CAs.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -31,13 +32,6 @@ impl Stamp {
         let all = [inode, size, written_s, written_ns, changed_s, changed_ns];
         Some(Stamp(all))
     }
-}
-
-/// Reads text as an editor or PowerShell saved it. A byte order mark is removed, and UTF-16 that
-/// has one becomes UTF-8. All other bytes pass unchanged.
-pub fn text_reader<R: Read>(from: R) -> DecodeReaderBytes<R, Vec<u8>> {
-    let mut builder = DecodeReaderBytesBuilder::new();
-    builder.strip_bom(true).utf8_passthru(true).build(from)
 }
 
 /// Reads a whole file through [`text_reader`].

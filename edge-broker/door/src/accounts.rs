@@ -15,6 +15,7 @@
 mod access;
 mod challenge;
 mod identity;
+mod locked_out;
 mod slow;
 mod tables;
 mod usage;
@@ -24,13 +25,17 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use crate::Anonymous;
+pub use crate::certified::{AUTHORITY, Certified, Removal};
 use crate::passwords::{PASSWORD_BYTES_MAX, Stored};
 use crate::rights::{Action, Dollar, Origin, Proof, Realm, Resource, Rights, Rules};
 pub use access::Access;
 pub use challenge::Challenge;
 pub use identity::Identity;
+pub use locked_out::LockedOut;
+use locked_out::Refusals;
 use slow::SlowChecker;
 pub use tables::{ANONYMOUS, DEFAULT, Files, Group, Tables, User};
 use usage::Usages;
@@ -49,6 +54,7 @@ pub struct Accounts {
     version: AtomicU64,
     /// Whether denied operations are hidden from clients.
     silent_denials: AtomicBool,
+    refusals: Mutex<Refusals>,
     slow: SlowChecker,
     hasher: RandomState,
 }
@@ -62,9 +68,9 @@ pub struct Login<'a> {
     pub password: Option<&'a [u8]>,
     /// The client id, or the id that will be assigned if the client sent none.
     pub client_id: &'a str,
-    /// The name in a verified certificate. If present, it identifies the user, and `user` and
+    /// A verified certificate. If present, it identifies the user, and `user` and
     /// `password` are ignored.
-    pub certificate: Option<&'a str>,
+    pub certificate: Option<&'a Certified>,
     /// Whether the listener admits this client without a user name. See [`Anonymous::for_peer`].
     pub anonymous: Anonymous,
     /// The address that wrong passwords are counted against, or `None` for a local socket.
@@ -102,6 +108,8 @@ pub enum Why {
     NoScram,
     /// The account is locked.
     Locked,
+    /// The certificate was made before a user of its name was removed.
+    OldCertificate,
     /// Too many wrong passwords came from this address. The client may retry later.
     TooManyGuesses,
     /// The users have not been read from the log yet. The client may retry later.
@@ -124,6 +132,10 @@ impl Why {
             Why::NoScramKeys => "the user's password was set without the keys for this SCRAM",
             Why::NoScram => "the client's messages are not those of SCRAM",
             Why::Locked => "the user is locked",
+            Why::OldCertificate => {
+                "the certificate was made before a user of this name was removed; make a new one \
+                 at the gateway"
+            }
             Why::TooManyGuesses => "too many wrong passwords came from this address",
             Why::NotReady => "the users are not read yet",
         }
@@ -137,6 +149,7 @@ impl Why {
             Why::WrongPassword | Why::NoPassword | Why::NoScramKeys => "edge-broker user password",
             Why::NoScram => "sasl.mechanism of the client",
             Why::Locked => "edge-broker user set --unlock",
+            Why::OldCertificate => "edge-broker certificate client",
             Why::TooManyGuesses | Why::NotReady => "wait",
         }
     }
@@ -240,18 +253,12 @@ impl Accounts {
     }
 
     async fn login_at(&self, realm: Realm, login: Login<'_>) -> Result<Arc<Rights>, Denied> {
-        let login = Login {
-            certificate: login.certificate.filter(|name| !name.is_empty()),
-            ..login
-        };
-        let user = login.certificate.or(login.user);
-        let proof = self
-            .authenticate(realm, &login)
-            .await
-            .map_err(|why| Denied {
-                user: user.map(shorten),
-                why,
-            })?;
+        let user = login.certificate.map(|it| &*it.name).or(login.user);
+        let proof = self.authenticate(realm, &login).await.map_err(|why| {
+            self.note_refusal(&login, why);
+            let user = user.map(shorten);
+            Denied { user, why }
+        })?;
         let is_proved = proof != Proof::Nothing;
         let claimed = user.filter(|name| realm.trusts_names && !is_proved && !name.is_empty());
         let origin = Origin {
@@ -262,6 +269,23 @@ impl Accounts {
         };
         let user = user.filter(|_| is_proved);
         Ok(Arc::new(self.rights(user, login.client_id, proof, origin)))
+    }
+
+    /// Notes the refusal of a client that would get in if the gateway had no users.
+    fn note_refusal(&self, login: &Login<'_>, why: Why) {
+        let user = match (why, login.user) {
+            _ if login.anonymous != Anonymous::Auto || login.certificate.is_some() => return,
+            (Why::NeedsLogin, _) => None,
+            (Why::UnknownUser, Some(name)) if !self.lock().is_removed(name) => Some(shorten(name)),
+            _ => return,
+        };
+        let client_id = shorten(login.client_id);
+        base::lock(&self.refusals).handle_refusal(Instant::now(), LockedOut { client_id, user });
+    }
+
+    /// The clients on this machine that keep being refused for want of a login.
+    pub fn locked_out(&self) -> Vec<LockedOut> {
+        base::lock(&self.refusals).locked_out(Instant::now())
     }
 
     /// Recomputes a client's rights. `None` means that the connection must end, because its account
@@ -278,14 +302,15 @@ impl Accounts {
             return None;
         }
         let tables = tables.at(realm)?;
-        let is_password_unchanged = match (rights.user(), rights.proof) {
+        let is_proof_valid = match (rights.user(), rights.proof) {
             (Some(user), Proof::Password(fingerprint)) => {
                 let stored = tables.password_of(user);
                 stored.is_some_and(|stored| self.hasher.hash_one(stored) == fingerprint)
             }
+            (Some(user), Proof::Certificate(maker)) => !maker.is_ended_by(tables.removal_of(user)),
             _ => true,
         };
-        let is_admitted = is_password_unchanged && tables.admits(&Identity::of(rights));
+        let is_admitted = is_proof_valid && tables.admits(&Identity::of(rights));
         let origin = Origin {
             realm,
             claimed: rights.origin.claimed.clone().filter(|_| realm.trusts_names),
@@ -391,8 +416,12 @@ impl Accounts {
         if tables.is_unread {
             return Err(Why::NotReady);
         }
-        if let Some(name) = login.certificate {
-            return tables.check_name(name).map(|()| Proof::Certificate);
+        if let Some(Certified { name, maker }) = login.certificate {
+            tables.check_name(name)?;
+            if maker.is_ended_by(tables.removal_of(name)) {
+                return Err(Why::OldCertificate);
+            }
+            return Ok(Proof::Certificate(*maker));
         }
         let Some(name) = login.user else {
             return as_anonymous(Why::NoName);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use base::certificate::{alternative_name, common_name};
 use base::pki::TlsVersion;
 
+use crate::certified::Certified;
 use crate::tls::{Tls, TlsFiles};
 
 const BOTH_OR_NEITHER: &str = "goes together with cert_file: set both or neither";
@@ -78,12 +79,13 @@ settings::names!(ClientIdentity {
 });
 
 impl ClientIdentity {
-    /// Returns this name from a DER certificate, or `None` if the certificate has no such name.
-    pub fn name_in(self, certificate: &[u8]) -> Option<String> {
-        match self {
+    /// Identifies the client of a DER certificate, or returns `None` if that has no such name.
+    pub fn read(self, certificate: &[u8]) -> Option<Certified> {
+        let name = match self {
             ClientIdentity::CommonName => common_name(certificate),
             ClientIdentity::AlternativeName => alternative_name(certificate),
-        }
+        };
+        Some(Certified::new(name?, certificate))
     }
 }
 

@@ -12,6 +12,7 @@
 mod access;
 pub mod accounts;
 mod admission;
+mod certified;
 pub mod counters;
 pub mod departures;
 mod layers;

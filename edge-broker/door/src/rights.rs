@@ -143,7 +143,7 @@ pub(crate) enum Proof {
     /// By a password. Holds a hash of its stored form, to detect a change of password.
     Password(u64),
     /// By a certificate.
-    Certificate,
+    Certificate(crate::certified::Maker),
 }
 
 impl Rights {

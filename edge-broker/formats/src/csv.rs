@@ -23,6 +23,9 @@ use crate::time::{DATED_MS, TimeParser, TimeUnit};
 pub const HEADING: &str =
     "time,topic,partition,offset,mqtt_topic,key,value,key_encoding,value_encoding,headers\r\n";
 
+/// The column in which an answer of history says whether its payload is `text` or `hex`.
+const ENCODING: &str = "encoding";
+
 /// The byte order mark, which Excel needs to recognise a file as UTF-8.
 pub const BOM: &[u8] = "\u{feff}".as_bytes();
 
@@ -33,7 +36,7 @@ pub fn row(message: &Message) -> String {
         ms => ms.to_string(),
     };
     let mut headers = message.headers.iter();
-    let topic_header = headers.find(|(name, _)| name.show().as_bytes() == TOPIC_HEADER);
+    let topic_header = headers.rfind(|(name, _)| name.show().as_bytes() == TOPIC_HEADER);
     let explicit_topic = message.mqtt_topic.clone().map(Blob::Text);
     let topic = explicit_topic.as_ref().or_else(|| topic_header?.1.as_ref());
     let mqtt_topic = match topic.map(|topic| encoded(Some(topic))) {
@@ -42,7 +45,11 @@ pub fn row(message: &Message) -> String {
     };
     let (key, value) = (message.key.as_ref(), message.value.as_ref());
     let ((key, key_encoding), (value, value_encoding)) = (encoded(key), encoded(value));
-    let headers = serde_json::to_string(&message.headers).unwrap_or_default();
+    let mut headers = serde_json::to_string(&message.headers).unwrap_or_default();
+    if escape_formula(&headers) != headers {
+        // Unlike an apostrophe, this leaves the data of the JSON as it is.
+        headers = headers.replace(';', r"\u003b");
+    }
     let cells = [
         &*time,
         &escape_formula(&message.topic),
@@ -110,7 +117,8 @@ impl Columns {
     /// Returns the unrecognised column names. Fails if a known name appears twice.
     pub fn unknown(&self) -> Result<Vec<String>, Mistake> {
         let is_known = |name: &str| {
-            name == "timestamp_ms" || HEADING.trim_end().split(',').any(|known| known == name)
+            ["timestamp_ms", ENCODING].contains(&name)
+                || HEADING.trim_end().split(',').any(|known| known == name)
         };
         let mut names = self.0.iter().enumerate();
         match names.find(|(at, name)| is_known(name) && self.0[..*at].contains(name)) {
@@ -119,20 +127,34 @@ impl Columns {
         }
     }
 
-    /// Whether `cells` repeats the header row, as happens in concatenated files.
-    pub fn is_repeated_by(&self, cells: &[String]) -> bool {
-        let is_short = cells.iter().all(|cell| cell.len() < 100);
-        // Every heading has a name for the value, which spares most rows the comparison.
-        let names_value = |cell: &String| {
-            ["value", "payload"].iter().any(|it| {
-                cell.trim_matches(|it: char| !it.is_alphabetic())
-                    .eq_ignore_ascii_case(it)
-            })
+    /// Parses a row that is no message as the heading of a further table, as concatenated files
+    /// and those of InfluxDB have them. A row with a number or a date is a faulty message instead.
+    pub fn of_further_table(cells: &[String]) -> Option<Columns> {
+        let is_name = |cell: &String| {
+            cell.len() < 1000
+                && !cell
+                    .trim_start()
+                    .starts_with(|it: char| it.is_ascii_digit())
         };
-        is_short
-            && cells.len() == self.0.len()
-            && cells.iter().any(names_value)
-            && Columns::of(cells).is_some_and(|it| it.0 == self.0)
+        cells.iter().all(is_name).then(|| Columns::of(cells))?
+    }
+
+    /// The name of a column whose cell in this row means nothing to the import.
+    pub fn unknown_in(&self, cells: &[String]) -> Option<String> {
+        let cell = cells.get(self.0.iter().position(|it| it == ENCODING)?)?;
+        (!["", "text", "hex"].contains(&cell.trim())).then(|| ENCODING.to_owned())
+    }
+
+    /// The name of the field whose value is in a row of InfluxDB.
+    pub fn field_in<'c>(&self, cells: &'c [String]) -> Option<&'c String> {
+        let position = |name: &str| self.0.iter().position(|it| it == name);
+        cells.get(position("table").and(position("field"))?)
+    }
+
+    /// The text of a row that is a note, such as an answer of history may end with.
+    pub fn note_in(&self, cells: &[String]) -> Option<String> {
+        let text = cells.first()?.strip_prefix("# ")?;
+        (cells.len() < self.0.len()).then(|| text.to_owned())
     }
 
     /// Whether the file has all columns of an export, whose quotes are always right.
@@ -153,9 +175,9 @@ impl Columns {
             Some(unpadded.unwrap_or(&cells[at]))
         };
         let trimmed = |name: &str| cell(name).map(str::trim).filter(|text| !text.is_empty());
-        let bytes = |name: &str, encoding: &str| {
-            decoded(name, cell(name).unwrap_or_default(), trimmed(encoding))
-        };
+        let bytes = |name: &str, encoding| decoded(name, cell(name).unwrap_or_default(), encoding);
+        let value_encoding =
+            trimmed("value_encoding").or_else(|| trimmed(ENCODING).filter(|it| *it == "hex"));
         let has_offset = trimmed("offset").is_some();
         let times = TimeParser { unit, has_offset };
         let mut record = Record {
@@ -163,12 +185,12 @@ impl Columns {
                 Some(ms) => times.of_number("timestamp_ms", ms)?,
                 None => times.of_date("time", trimmed("time").unwrap_or_default())?,
             },
-            key: bytes("key", "key_encoding")?.map(Into::into),
-            value: bytes("value", "value_encoding")?.map(Into::into),
+            key: bytes("key", trimmed("key_encoding"))?.map(Into::into),
+            value: bytes("value", value_encoding)?.map(Into::into),
             headers: trimmed("headers").map_or(Ok(Vec::new()), json::headers_of_cell)?,
         };
         if let Some(topic) = cell("mqtt_topic").filter(|topic| !topic.is_empty()) {
-            let topic = unescape_formula(topic);
+            let topic = &*unescape_formula(topic);
             // The export may have derived the MQTT topic from the key, using a route. In that case
             // the row lists all of its headers, and none must be added.
             let is_from_key =
@@ -182,7 +204,7 @@ impl Columns {
             parse_integer(text).ok_or_else(wrong)
         };
         Ok(Row {
-            topic: trimmed("topic").map(|topic| unescape_formula(topic).to_owned()),
+            topic: trimmed("topic").map(|topic| unescape_formula(topic).into_owned()),
             partition: trimmed("partition").map(number).transpose()?,
             record,
         })
@@ -240,7 +262,7 @@ fn decoded(name: &str, cell: &str, encoding: Option<&str>) -> Result<Option<Vec<
     };
     match encoding.map(|text| known(text).unwrap_or(text)) {
         None if cell.is_empty() && name == "key" => Ok(None),
-        None | Some("text") => Ok(Some(unescape_formula(cell).into())),
+        None | Some("text") => Ok(Some(unescape_formula(cell).into_owned().into())),
         Some("null") if cell.trim().is_empty() => Ok(None),
         Some("null") => {
             let text = format!("{name}_encoding is null, so it has to be empty");
@@ -249,11 +271,9 @@ fn decoded(name: &str, cell: &str, encoding: Option<&str>) -> Result<Option<Vec<
         Some("hex") => {
             let digits = cell.trim();
             let digits = digits.strip_prefix("0x").or(digits.strip_prefix("0X"));
-            let text = format!("{name}_encoding is hex, so it takes 0x and pairs of digits");
+            let text = "its encoding is hex, so it takes 0x and pairs of digits";
             let bytes = digits.and_then(|hex| Blob::Hex { hex: hex.into() }.bytes());
-            bytes
-                .map(Some)
-                .ok_or_else(|| Mistake::of(name, &text, cell))
+            bytes.map(Some).ok_or_else(|| Mistake::of(name, text, cell))
         }
         Some(other) => {
             let column = format!("{name}_encoding");

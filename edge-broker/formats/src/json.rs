@@ -50,6 +50,20 @@ pub fn read(line: &[u8], unit: Option<TimeUnit>) -> Result<(Row, Vec<String>), M
     Ok((row, unknown.map(name).collect()))
 }
 
+/// The text of a line that is a note, such as an answer of history may end with.
+pub fn note_in(line: &[u8]) -> Option<String> {
+    let mut fields = Fields::of(line).ok()?;
+    let note = fields.take("note")?;
+    fields.ignore(&["next"]);
+    fields.0.is_empty().then(|| note.text().into_owned())
+}
+
+/// Whether a line that begins with a bracket is the start of a JSON list, and no title.
+pub fn begins_list(line: &[u8]) -> bool {
+    line.trim_ascii_start().starts_with(b"[")
+        && Span::parse(line).map_or_else(|error| error.is_eof(), |_| true)
+}
+
 /// The fields of a line that have not been read yet.
 struct Fields<'t>(Vec<(Cow<'t, [u8]>, Span<'t>)>);
 
@@ -116,6 +130,13 @@ impl<'t> Fields<'t> {
         }
     }
 
+    /// Removes a field if it has this text, and returns whether it had.
+    fn take_if(&mut self, name: &str, text: &str) -> bool {
+        let mut fields = self.0.iter();
+        let at = fields.position(|it| *it.0 == *name.as_bytes() && it.1.text() == text);
+        at.map(|at| self.0.remove(at)).is_some()
+    }
+
     fn ignore(&mut self, names: &[&str]) {
         for name in names {
             self.take(name);
@@ -154,16 +175,17 @@ fn parse_export(fields: &mut Fields<'_>, times: TimeParser) -> Result<Row, Mista
         true => times.of_date(time, &fields.required(time)?.text())?,
         false => times.of_number("timestamp_ms", &fields.required("timestamp_ms")?.text())?,
     };
+    // An answer of history has its time twice, and a shorter name for the encoding.
+    if fields.has("time_ms") {
+        fields.take_if("time_ms", &timestamp_ms.to_string());
+    }
+    fields.take_if("encoding", "text");
+    let is_hex = fields.is_hex("value_encoding")? || fields.take_if("encoding", "hex");
     let record = Record {
         timestamp_ms,
         key: any_value("key", fields.or_null("key"), fields.is_hex("key_encoding")?)?
             .map(Into::into),
-        value: any_value(
-            value,
-            fields.required(value)?,
-            fields.is_hex("value_encoding")?,
-        )?
-        .map(Into::into),
+        value: any_value(value, fields.required(value)?, is_hex)?.map(Into::into),
         headers: headers(
             fields.or_null("headers"),
             fields.is_hex("headers_encoding")?,
@@ -287,7 +309,7 @@ fn mqtt_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, Mistake> {
     Ok(headers.list)
 }
 
-fn no_object() -> Mistake {
+pub fn no_object() -> Mistake {
     let text = "each line has to be one JSON object; jq -c '.[]' makes such lines of a list";
     Mistake::new("start", text)
 }

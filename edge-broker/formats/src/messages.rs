@@ -126,6 +126,9 @@ impl Messages {
             let lines = counted(self.rows.title_lines, "line");
             warnings.push(format!("ignored above the heading: {lines}"));
         }
+        for (line, note) in &self.rows.notes {
+            warnings.push(format!("line {line} is only a note: {}", escape(note)));
+        }
         for name in &self.rows.unknown {
             warnings.push(format!("an unknown field is ignored: {:.60}", escape(name)));
         }

@@ -36,9 +36,9 @@ impl Row {
     }
 }
 
-/// Adds the MQTT topic header to a record. If the header already exists, it must match `topic`.
+/// Adds the MQTT topic header to a record. If it has any already, the last must match `topic`.
 pub fn add_mqtt_topic(record: &mut Record, field: &str, topic: &str) -> Result<(), Mistake> {
-    match record.headers.iter().find(|it| it.key == TOPIC_HEADER) {
+    match record.headers.iter().rfind(|it| it.key == TOPIC_HEADER) {
         Some(header) if header.value.as_deref() == Some(topic.as_bytes()) => Ok(()),
         Some(_) => {
             let text = "it differs from mqtt.topic in the column headers; change both";

@@ -4,7 +4,8 @@
 //! empty rows, another separator, or a title above the header row. Only one row is held in memory
 //! at a time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::hash::BuildHasher;
 use std::io::{self, BufRead};
 
 use csv_core::{ReadFieldResult, ReaderBuilder};
@@ -26,6 +27,12 @@ const ROW_BYTES_MAX: usize = 64 << 20;
 
 /// The number of non-blank lines that are searched for the CSV header row.
 const TITLE_LINES_MAX: u64 = 20;
+
+/// The first cells of the rows that InfluxDB puts above the heading of each table.
+const ANNOTATIONS: [&str; 3] = ["#group", "#datatype", "#default"];
+
+/// The most topics of an InfluxDB file whose fields are compared.
+const SERIES_MAX: usize = 10_000;
 
 const JOINED_REMEDY: &str = "if a quote is data, double it and put quotes around its whole cell";
 const SPANNING_REMEDY: &str = "if these lines are one message, import it as JSON lines";
@@ -103,6 +110,12 @@ pub struct Rows<R> {
     pub unknown: BTreeSet<String>,
     /// The number of lines that were ignored above the header row.
     pub title_lines: u64,
+    /// The first of those that begins a JSON list, which is the mistake if no header row follows.
+    list_line: Option<u64>,
+    /// The first notes that were ignored, with the numbers of their lines.
+    pub notes: Vec<(u64, String)>,
+    /// For a hash of each topic and key in an InfluxDB file, a hash of its field.
+    fields: HashMap<u64, u64>,
 }
 
 impl<R: BufRead> Rows<R> {
@@ -117,6 +130,9 @@ impl<R: BufRead> Rows<R> {
             format: None,
             unknown: BTreeSet::new(),
             title_lines: 0,
+            list_line: None,
+            notes: Vec::new(),
+            fields: HashMap::new(),
         }
     }
 
@@ -129,7 +145,7 @@ impl<R: BufRead> Rows<R> {
             }
         }
         match self.format.is_none() && self.title_lines > 0 {
-            true => Err(no_heading()),
+            true => Err(self.no_heading()),
             false => Ok(None),
         }
     }
@@ -137,33 +153,107 @@ impl<R: BufRead> Rows<R> {
     /// The message that begins in the current line, if there is one.
     fn read(&mut self) -> Result<Option<Row>, Failure> {
         let number = self.lines.number;
-        if self.format.is_none() && matches!(self.lines.text.trim_ascii(), [b'{' | b'[', ..]) {
+        if self.format.is_none() && self.lines.text.trim_ascii().starts_with(b"{") {
+            if self.list_line.is_some() {
+                return Err(self.no_heading());
+            }
             self.format = Some(Format::Json);
         }
         let row = match &mut self.format {
             None => return self.detect_heading().map(|()| None),
-            Some(Format::Json) => json::read(&self.lines.text, self.unit).map(|(row, unknown)| {
-                self.note_unknown(unknown);
-                row
-            }),
+            Some(Format::Json) => match json::read(&self.lines.text, self.unit) {
+                Ok((row, unknown)) => {
+                    self.note_unknown(unknown);
+                    Ok(Some(row))
+                }
+                Err(mistake) => self.skip_note(json::note_in(&self.lines.text), mistake),
+            },
             Some(Format::Csv(parser, columns)) => {
                 parser.skips_spaces = parser.is_spaced
                     || !columns.second_is_data() && self.lines.is_spaced(parser.separator);
                 let separator = parser.separator;
                 let is_row = |line: &[u8]| looks_like_row(line, separator, columns, self.unit);
                 let cells = self.lines.cells(parser, is_row)?;
-                if cells.iter().all(|it| it.trim().is_empty()) || columns.is_repeated_by(&cells) {
-                    return Ok(None);
-                }
-                columns.read(&cells, self.unit)
+                self.read_cells(&cells)
             }
         };
-        row.map(Some).map_err(|mistake| mistake.at(number))
+        row.map_err(|mistake| mistake.at(number))
+    }
+
+    /// The message in a row of CSV, unless the row is empty, a heading or a note.
+    fn read_cells(&mut self, cells: &[String]) -> Result<Option<Row>, Mistake> {
+        let Some(Format::Csv(_, columns)) = &mut self.format else {
+            return Ok(None);
+        };
+        let mistake = match columns.read(cells, self.unit) {
+            Ok(row) => {
+                let (unknown, field) = (columns.unknown_in(cells), columns.field_in(cells));
+                field.map_or(Ok(()), |field| self.check_field(&row, field))?;
+                self.note_unknown(Vec::from_iter(unknown));
+                return Ok(Some(row));
+            }
+            Err(mistake) => mistake,
+        };
+        if cells.iter().all(|it| it.trim().is_empty()) || ANNOTATIONS.contains(&&*cells[0]) {
+            return Ok(None);
+        }
+        let Some(further) = Columns::of_further_table(cells) else {
+            let note = columns.note_in(cells);
+            return self.skip_note(note, mistake);
+        };
+        let unknown = further.unknown()?;
+        *columns = further;
+        self.note_unknown(unknown);
+        Ok(None)
+    }
+
+    /// Refuses a second field of a topic, whose bare values would mix with those of the first.
+    fn check_field(&mut self, row: &Row, field: &str) -> Result<(), Mistake> {
+        let hasher = self.fields.hasher();
+        let series = hasher.hash_one((&row.topic, &row.record.key));
+        let hash = hasher.hash_one(field);
+        if self.fields.get(&series).is_some_and(|first| *first != hash) {
+            let text = "its topic has had another field; filter the query to one for each topic";
+            return Err(Mistake::of("_field", text, field));
+        } else if self.fields.len() < SERIES_MAX {
+            self.fields.insert(series, hash);
+        }
+        Ok(())
+    }
+
+    /// Passes over a line that is no message if it is a note, and otherwise returns its mistake.
+    fn skip_note(
+        &mut self,
+        note: Option<String>,
+        mistake: Mistake,
+    ) -> Result<Option<Row>, Mistake> {
+        let note = note.ok_or(mistake)?;
+        if self.notes.len() < UNKNOWN_MAX {
+            self.notes.push((self.lines.number, format!("{note:.100}")));
+        }
+        Ok(None)
+    }
+
+    fn no_heading(&self) -> Failure {
+        if let Some(line) = self.list_line {
+            return json::no_object().at(line);
+        }
+        Failure::refused("line 1 begins neither JSON lines nor CSV with the columns time and value")
+            .fix("a heading such as this is enough: timestamp, topic, payload")
+            .fix("to see both formats: edge-broker export TOPIC --format jsonl, or --format csv")
     }
 
     fn detect_heading(&mut self) -> Result<(), Failure> {
-        if self.lines.text.len() > HEADING_BYTES_MAX {
-            return Err(no_heading());
+        let text = self.lines.text.trim_ascii();
+        let is_too_long = text.len() > HEADING_BYTES_MAX;
+        // A list of objects has names that could pass for a heading, and any number of cells.
+        let signs = text.iter().filter(|byte| !byte.is_ascii_whitespace());
+        let has_objects = signs.take(2).eq(b"[{");
+        if has_objects || json::begins_list(&text[..text.len().min(HEADING_BYTES_MAX)]) {
+            self.list_line.get_or_insert(self.lines.number);
+        }
+        if is_too_long || has_objects {
+            return Err(self.no_heading());
         }
         for separator in *b",;\t|" {
             let is_spaced = self.lines.is_spaced(separator);
@@ -190,7 +280,7 @@ impl<R: BufRead> Rows<R> {
         self.title_lines += 1;
         match self.title_lines < TITLE_LINES_MAX {
             true => Ok(()),
-            false => Err(no_heading()),
+            false => Err(self.no_heading()),
         }
     }
 
@@ -210,12 +300,6 @@ fn looks_like_row(line: &[u8], separator: u8, columns: &Columns, unit: Option<Ti
     let text = |cell| String::from_utf8_lossy(cell).replace('"', "");
     let cells: Vec<String> = cells.take(CELLS_MAX).map(text).collect();
     columns.read(&cells, unit).is_ok()
-}
-
-fn no_heading() -> Failure {
-    Failure::refused("line 1 begins neither JSON lines nor CSV with the columns time and value")
-        .fix("a heading such as this is enough: timestamp, topic, payload")
-        .fix("to see both formats: edge-broker export TOPIC --format jsonl, or --format csv")
 }
 
 /// The lines of a file, which end with LF, CR LF or CR.

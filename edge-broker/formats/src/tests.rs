@@ -78,6 +78,64 @@ fn a_formula_is_guarded_and_a_negative_number_is_not() {
 }
 
 #[test]
+fn a_formula_is_guarded_wherever_another_separator_begins_a_cell() {
+    let row = |text: &'static str| {
+        csv::row(&message(&Record {
+            value: Some(text.into()),
+            headers: vec![Header {
+                key: "h".into(),
+                value: Some(text.into()),
+            }],
+            ..Record::default()
+        }))
+    };
+    for (text, cell) in [
+        ("a;=1+1;b", "a;'=1+1;b"),
+        ("a\t@A1\r\n +1", "a\t'@A1\r\n' +1"),
+        ("=1;'-A1", "'=1;''-A1"),
+        ("a;\"=1", "a;'\"\"=1"),
+        ("21.5;-3.5;-0,5;a=b", "21.5;-3.5;-0,5;a=b"),
+    ] {
+        let row = row(text);
+        assert!(row.contains(&format!(",\"{cell}\",")), "{row}");
+        assert!(!row.contains(";="), "{row}");
+    }
+}
+
+#[test]
+fn each_table_of_influxdb_is_read_by_its_own_heading() {
+    let file = "#group,false,false,true\r\n#datatype,long,dateTime:RFC3339,double\r\n\
+                #default,,,\r\n,table,_time,_value\r\n,0,2026-11-21T09:12:03Z,1.5\r\n\r\n\
+                #group,false,true,false,false\r\n#datatype,long,string,dateTime:RFC3339,long\r\n\
+                #default,,,,\r\n,table,host,_time,_value\r\n,1,a,2026-11-21T09:12:04Z,7\r\n";
+    let values = read(file.as_bytes()).unwrap().into_iter();
+    assert_eq!(
+        Vec::from_iter(values.flat_map(|row| row.record.value)),
+        ["1.5", "7"]
+    );
+    let faulty = read(b"time,key,value\n21.11.2026,time,value\n").unwrap_err();
+    assert!(faulty.starts_with("line 2, time: "), "{faulty}");
+}
+
+#[test]
+fn two_fields_of_influxdb_do_not_become_one_series() {
+    let file = ",table,_time,_value,_field,topic\n,0,2026-11-21,21.5,temp,a/air\n\
+                ,1,2026-11-21,55,hum,b/air\n";
+    assert_eq!(read(file.as_bytes()).unwrap().len(), 2);
+    let mixed = read(file.replace("b/air", "a/air").as_bytes()).unwrap_err();
+    assert!(mixed.starts_with("line 3, _field: "), "{mixed}");
+}
+
+#[test]
+fn a_json_list_is_not_taken_for_a_title() {
+    let object = r#"{"key":"a","time":"2026-11-21","value":1}"#;
+    for list in ["[O,O]", "[\nO,\nO\n]", "[\n[1,2]\n]", "[]"] {
+        let found = read(list.replace('O', object).as_bytes()).unwrap_err();
+        assert!(found.starts_with("line 1, start: "), "{list}: {found}");
+    }
+}
+
+#[test]
 fn a_table_reads_the_same_however_it_was_saved() {
     let clean = "time,key,value\n2026-11-21T09:12:03Z,a,\"1,5\"\n2026-11-21T09:12:04Z,,x\n";
     let expected = read(clean.as_bytes()).unwrap();
@@ -98,6 +156,7 @@ fn a_table_reads_the_same_however_it_was_saved() {
         format!("Press 7,,\n\n{clean},,\n\n\u{1a}"),
         clean.replace('\n', ",,\n").replace("time,key", "Time ,KEY"),
         clean.replace("\"\n", "\"\n\u{feff}time,key,value\n"),
+        format!("[Press 7]\n[2026]\n{clean}"),
         clean.replace("T09:12:03Z", " 10:12:03+01:00"),
     ] {
         assert_eq!(read(saved.as_bytes()).as_ref(), Ok(&expected), "{saved:?}");

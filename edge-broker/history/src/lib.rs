@@ -15,6 +15,7 @@
 //! what it no longer has.
 
 mod answer;
+mod bookmark;
 mod counter;
 mod early;
 mod feed;
@@ -37,7 +38,7 @@ use edge_site::{Pressure, Site};
 use routes::RoutesNow;
 use smol::lock::Semaphore;
 
-pub use answer::{Answer, Format, MayRead, Question, Subject};
+pub use answer::{Answer, Format, MayRead, Question, Subject, Unanswered};
 pub use counter::{Counter, Evidence};
 pub use early::Early;
 pub use early::journal::Mark;

@@ -180,10 +180,10 @@ async fn open_layers(client: &mut Client, stream: Stream) -> Result<Stream, Clos
     }
     if let Some(certificate) = opened.certificate {
         let identity = listener.config.client_identity;
-        let name = identity.name_in(&certificate);
+        let certified = identity.read(&certificate);
         let what = "its certificate has no user name, kafka.listener.client_identity";
         client.certificate =
-            Some(name.ok_or_else(|| Closed::ByGateway(what, identity.to_string()))?);
+            Some(certified.ok_or_else(|| Closed::ByGateway(what, identity.to_string()))?);
     }
     Ok(opened.stream)
 }

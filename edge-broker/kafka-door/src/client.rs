@@ -15,7 +15,7 @@ use std::time::Instant;
 
 use base::{background, parse_address};
 use bytes::BytesMut;
-use door::accounts::{Access, TooManyConnections};
+use door::accounts::{Access, Certified, TooManyConnections};
 use door::departures::Departure;
 use edge_site::Site;
 use edge_site::coordinator::{Call, GroupCall, Reply, TransactionCall};
@@ -55,8 +55,8 @@ pub(super) struct Client {
     pub fails_over_itself: bool,
     /// The client id from the request header.
     pub id: String,
-    /// The name in the client's certificate.
-    pub certificate: Option<String>,
+    /// The client's verified certificate.
+    pub certificate: Option<Certified>,
     pub sasl: Sasl,
     /// The client's rights, once it is logged in.
     pub access: Option<Access>,
@@ -131,6 +131,9 @@ impl Client {
         let moved = moved.filter(|_| anonymous != door::Anonymous::No);
         let what = "it has to log in from now on, see kafka.listener.allow_anonymous";
         *access = moved.ok_or(Closed::ByGateway(what, String::new()))?;
+        if let Some(listed) = &self.listed {
+            listed.set_guest(access.is_guest());
+        }
         Ok(())
     }
 
@@ -143,7 +146,7 @@ impl Client {
         let lease = self.door.accounts.lease_quota(access.user(), false);
         let lease = lease.inspect_err(|_| self.denied_user = access.user().map(String::from))?;
         self.quota = Some(ClientQuota::new(lease));
-        self.listed = Some(self.door.presence.enter(&self.id, access.user(), self.peer));
+        self.listed = Some(self.door.presence.enter(&self.id, &access, self.peer));
         self.access = Some(access);
         self.consumer = Consumer::new(self.door.fetch_sessions.share_of(self.owner()));
         Ok(())
@@ -274,9 +277,10 @@ impl Client {
 
     /// Adds the client to the list of departures, as a refusal if it never logged in.
     pub fn note_end(&self, reason: &dyn fmt::Display) {
+        let certified = self.certificate.as_ref().map(|it| &*it.name);
         let user = match &self.access {
             Some(access) => access.user(),
-            None => self.denied_user.as_deref().or(self.certificate.as_deref()),
+            None => self.denied_user.as_deref().or(certified),
         };
         let (id, user) = (self.id.as_bytes(), user.map(str::as_bytes));
         let departure = Departure::new(id, user, &self.peer, reason);

@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use base::lock;
-use door::accounts::{Throttled, Waits};
+use door::accounts::{Access, Throttled, Waits};
 use door::rates::{Noted, Rates};
 
 /// One connection of a Kafka client, which usually has two or three.
@@ -17,6 +17,8 @@ pub struct KafkaClient {
     pub id: String,
     /// The user that the client logged in as.
     pub user: Option<String>,
+    /// Whether the client may stay only until logins are needed.
+    pub is_guest: bool,
     /// The client's network address.
     pub address: SocketAddr,
     /// The time since the login.
@@ -42,6 +44,7 @@ pub(crate) struct Presence {
 struct Entry {
     id: String,
     user: Option<String>,
+    is_guest: AtomicBool,
     address: SocketAddr,
     since: Instant,
     records_in: AtomicU64,
@@ -70,10 +73,11 @@ pub(crate) struct Listed {
 
 impl Presence {
     /// Adds a connection whose client has just logged in.
-    pub fn enter(self: &Arc<Self>, id: &str, user: Option<&str>, address: SocketAddr) -> Listed {
+    pub fn enter(self: &Arc<Self>, id: &str, access: &Access, address: SocketAddr) -> Listed {
         let entry = Arc::new(Entry {
             id: id.to_owned(),
-            user: user.map(str::to_owned),
+            user: access.user().map(str::to_owned),
+            is_guest: access.is_guest().into(),
             address,
             since: Instant::now(),
             records_in: AtomicU64::new(0),
@@ -110,6 +114,7 @@ impl Presence {
         let client = |entry: &Arc<Entry>| KafkaClient {
             id: entry.id.clone(),
             user: entry.user.clone(),
+            is_guest: entry.is_guest.load(Relaxed),
             address: entry.address,
             connected_ms: entry.since.elapsed().as_millis() as u64,
             records_in: entry.records_in.load(Relaxed),
@@ -122,6 +127,11 @@ impl Presence {
 }
 
 impl Listed {
+    /// Follows a change of the listener's `allow_anonymous`.
+    pub fn set_guest(&self, is_guest: bool) {
+        self.entry.is_guest.store(is_guest, Relaxed);
+    }
+
     pub fn waits(&self) -> &Waits {
         &self.entry.waits
     }

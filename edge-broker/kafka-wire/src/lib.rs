@@ -51,7 +51,7 @@ pub use error::BatchError;
 pub use header::{BATCH_HEADER_BYTES, BatchHeader, Producer};
 pub use merge::{Merger, merge};
 pub use murmur2::{murmur2, partition_for_key};
-pub use origin::CopyVerdict;
+pub use origin::{ClientMarks, CopyVerdict, TopicRules};
 pub use record::{
     Header, HeaderViews, Record, RecordParts, RecordView, are_valid_parts, key_and_value,
     record_bytes,

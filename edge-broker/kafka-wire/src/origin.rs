@@ -5,18 +5,20 @@
 //! that has none is therefore stored with base sequence 0 and no producer id. KafkaJS and Sarama
 //! send exactly that, so every reader accepts it.
 //!
-//! A stored batch of a client can also hold a [`CopyVerdict`], in two bits of the attributes that
-//! Kafka does not use. It is removed before the batch goes to a consumer or to central.
+//! A stored batch of a client can also hold [`ClientMarks`], in three bits of the attributes that
+//! Kafka does not use. They are removed before the batch goes to a consumer or to central.
 
 use crate::RecordBatch;
 
 const VERDICT_BITS: i16 = 0x3000;
+const RULES_BIT: i16 = TopicRules::LastHeader as i16;
 
 /// What the gateway that took a batch has decided about the copies of MQTT messages in it. Only
 /// that gateway knows who sent the batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CopyVerdict {
     /// Nothing was decided, so the reader's setting applies.
+    #[default]
     Open = 0,
     /// They are kept from MQTT.
     Withheld = 0x1000,
@@ -24,16 +26,54 @@ pub enum CopyVerdict {
     Published = 0x2000,
 }
 
+/// The rules by which the records of a batch get their MQTT topics. A batch keeps those under which
+/// it was stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TopicRules {
+    /// The first `mqtt.topic` counts, whatever the key is. Versions up to 0.9 know no others.
+    #[default]
+    FirstHeader = 0,
+    /// The last `mqtt.topic` counts, and the key of a copy must not name another MQTT topic.
+    LastHeader = 0x4000,
+}
+
+/// What the gateway that took the batch of a client has noted in it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClientMarks {
+    /// Whether its copies of MQTT messages are published.
+    pub verdict: CopyVerdict,
+    /// How its MQTT topics are found.
+    pub rules: TopicRules,
+}
+
 impl RecordBatch {
-    /// Sets the verdict. The bytes are copied only if it changes and they are shared.
+    /// Sets the marks. The bytes are copied only if those change and the bytes are shared.
     #[must_use]
-    pub fn with_copy_verdict(self, verdict: CopyVerdict) -> Self {
+    pub fn with_marks(self, marks: ClientMarks) -> Self {
         let before = self.header().attributes;
-        let attributes = before & !VERDICT_BITS | verdict as i16;
+        let unmarked = before & !(VERDICT_BITS | RULES_BIT);
+        let attributes = unmarked | marks.verdict as i16 | marks.rules as i16;
         if attributes == before {
             return self;
         }
         self.with_header(|header| header.attributes = attributes)
+    }
+
+    /// Its marks, which mean something only in the batch of a client.
+    #[must_use]
+    pub fn marks(&self) -> ClientMarks {
+        let rules = match self.header().attributes & RULES_BIT {
+            0 => TopicRules::FirstHeader,
+            _ => TopicRules::LastHeader,
+        };
+        let verdict = self.copy_verdict();
+        ClientMarks { verdict, rules }
+    }
+
+    /// Its marks, if a Kafka client wrote it.
+    #[must_use]
+    pub fn client_marks(&self) -> Option<ClientMarks> {
+        self.is_of_client().then(|| self.marks())
     }
 
     /// The verdict on its copies of MQTT messages.

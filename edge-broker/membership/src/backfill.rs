@@ -163,10 +163,14 @@ impl Membership {
     }
 
     /// Returns the account names in a topic of the old log that must not enter the site. Topics are
-    /// backfilled in name order, with `_users` after quotas and groups, so none of those is
+    /// backfilled in name order, with `_users` after the others, so none of those is
     /// withheld because of a user that this gateway added.
     async fn withheld_accounts(&self, old: &Site, topic: &str) -> Result<Vec<String>, Failure> {
-        let Some((_, kind)) = accounts::TOPICS.into_iter().find(|it| it.0 == topic) else {
+        // The mark of a removal goes with its user, or it would end the site's certificates.
+        let mut topics = accounts::TOPICS
+            .into_iter()
+            .chain([("_edge_removals", accounts::Kind::User)]);
+        let Some((_, kind)) = topics.find(|it| it.0 == topic) else {
             return Ok(Vec::new());
         };
         let own = accounts::read(old, Vec::new(), OnDamage::Skip).await?;

@@ -75,6 +75,7 @@ use crate::queue::push_sparingly;
 use crate::retained::refuse_together;
 use crate::session::EndedFilters;
 use crate::session::clients::{ConnectionDetails, Registered};
+use crate::subscription::ending::Ending;
 use crate::subscription::mailbox::{Mailbox, PUSH_BYTES_MAX};
 
 /// The byte stream of a connection.
@@ -134,6 +135,8 @@ pub(crate) struct Connection<S> {
     precedence: Option<Box<Precedence>>,
     /// The filters that the client gave up while messages were under way to it.
     ended: Option<Box<EndedFilters>>,
+    /// Empty except while the packets of one read, or the answers of one append, are handled.
+    ending: Ending,
     /// Set while the client may be owed the newest message of some topic.
     repeater: Option<Box<Repeater>>,
     /// The readers of its subscriptions to history and last values.
@@ -232,6 +235,7 @@ impl<S: Transport> Connection<S> {
             live_in_a_row: 0,
             precedence: None,
             ended: None,
+            ending: Ending::default(),
             repeater: None,
             replays: None,
             rate_limits: None,
@@ -274,6 +278,7 @@ impl<S: Transport> Connection<S> {
             let access = self.protocol.session().access.as_ref();
             let details = ConnectionDetails {
                 user: access.and_then(|access| access.user()).map(Box::from),
+                is_guest: access.is_some_and(|access| access.is_guest()),
                 version: self.protocol.version(),
                 keep_alive_s: self.protocol.keep_alive_s(),
                 since_ms: self.hub.monitor.now_ms(),
@@ -449,6 +454,7 @@ impl<S: Transport> Connection<S> {
                 }
             }
         }
+        self.end_subscriptions();
         self.deliver_unstored();
         // Publishes that precede a DISCONNECT or an error are still stored.
         self.append_batches(now_ms)?;
@@ -478,13 +484,15 @@ impl<S: Transport> Connection<S> {
         if was_handled {
             return Ok(true);
         }
-        if matches!(packet, Packet::Subscribe(_)) {
+        if let Packet::Subscribe(subscribe) = &packet {
             self.charge_session();
-            self.count_free_replays();
+            self.count_free_replays(subscribe);
         }
         if matches!(packet, Packet::Subscribe(_) | Packet::Unsubscribe { .. }) {
             self.deliver_unstored();
             self.subscribing_until_ms = now_ms + SUBSCRIBING_MS_MAX;
+        } else if matches!(packet, Packet::Publish(_)) {
+            self.end_subscriptions();
         }
         match self.protocol.handle_packet(now_ms, packet) {
             Step::Idle => {}
@@ -505,11 +513,23 @@ impl<S: Transport> Connection<S> {
         Ok(true)
     }
 
-    /// Applies changes of subscriptions that have been acknowledged to the client.
+    /// Applies the changes of subscriptions whose append has been answered.
+    fn apply_ready_steps(&mut self) {
+        for step in self.protocol.take_ready() {
+            self.apply_subscription_step(step);
+        }
+        self.end_subscriptions();
+    }
+
+    /// Applies changes of subscriptions that have been acknowledged to the client. A call of
+    /// `end_subscriptions` has to follow.
     fn apply_subscription_step(&mut self, step: Step) {
         match step {
-            Step::Subscribe(granted) => self.subscribe(&granted),
-            Step::Unsubscribe(filters) => self.end_subscriptions(&filters),
+            Step::Subscribe(granted) => {
+                self.subscribe(&granted);
+                self.ending.handle_subscribed(&granted);
+            }
+            Step::Unsubscribe(filters) => self.give_up_filters(filters),
             other => debug_assert!(false, "{other:?} is not about subscriptions"),
         }
     }
@@ -717,9 +737,7 @@ impl<S: Transport> Connection<S> {
         let before = self.protocol.in_line();
         let is_refused = outcome.is_err();
         let close = self.protocol.handle_outcome(now_ms, append, outcome);
-        for step in self.protocol.take_ready() {
-            self.apply_subscription_step(step);
-        }
+        self.apply_ready_steps();
         let released = (before - self.protocol.in_line()) as u64;
         let counters = &self.hub.monitor.counters;
         if is_refused {

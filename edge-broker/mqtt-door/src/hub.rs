@@ -26,7 +26,7 @@ use std::task::{Wake, Waker};
 
 use base::Live;
 use door::accounts::Accounts;
-use edge_site::{AppendRequest, Gauge, Site, Ticket, TryAppendError, Urgency};
+use edge_site::{AppendRequest, Site, Ticket, TryAppendError, Urgency};
 use history::History;
 use routes::Routes;
 use smol::lock::Semaphore;
@@ -35,6 +35,7 @@ use crate::config::BrokerConfig;
 use crate::disk::DiskState;
 use crate::message::expiry::Expiry;
 use crate::metrics::{BrokerStats, Monitor};
+use crate::places::Places;
 use crate::presence::{Policy, Presence};
 use crate::qos0::Sequencer;
 use crate::qos0::early::EarlyValues;
@@ -55,9 +56,9 @@ use crate::subscription::sys::Sys;
 const READS_MAX: usize = 4;
 
 /// How many subscriptions to `$history` and `$last` run at once. Each reads the log by itself.
-pub(crate) const REPLAYS_MAX: usize = 128;
+const REPLAYS_MAX: usize = 256;
 /// How many HTTP requests for history or last values are answered at once.
-pub(crate) const ANSWERS_MAX: usize = 8;
+const ANSWERS_MAX: usize = 16;
 
 /// The state shared by all connections.
 pub(crate) struct Hub {
@@ -80,8 +81,8 @@ pub(crate) struct Hub {
     pub(crate) sys: Sys,
     pub(crate) history: History,
     /// The places for subscriptions to history or last values, and for such requests by HTTP.
-    pub(crate) replays: Arc<Gauge>,
-    pub(crate) answers: Semaphore,
+    pub(crate) replays: Places,
+    pub(crate) answers: Places,
     pub(crate) requests: ReadRequests,
     pub(crate) searches: Mutex<SearchRequests>,
     pub(crate) stall_hold: door::stall::Hold,
@@ -146,8 +147,8 @@ impl Hub {
             submit: Arc::new(Submit(site.clone())).into(),
             disk: DiskState::new(site.clone(), &config.mqtt),
             history,
-            replays: Arc::new(Gauge::new(REPLAYS_MAX)),
-            answers: Semaphore::new(ANSWERS_MAX),
+            replays: Places::new(REPLAYS_MAX),
+            answers: Places::new(ANSWERS_MAX),
             stall_hold: door::stall::Hold::default(),
             site,
             accounts: config.accounts.clone(),

@@ -34,6 +34,7 @@ pub mod message;
 mod metrics;
 mod order;
 mod payloads;
+mod places;
 mod poll;
 mod position;
 mod presence;
@@ -517,10 +518,10 @@ impl Broker {
         is_single.then(|| self.hub.config.get().mqtt.when_disk_fails)
     }
 
-    /// The payload that is retained for an MQTT topic.
-    pub async fn retained_payload(&self, topic: &str) -> Option<Vec<u8>> {
+    /// The message that is retained for an MQTT topic.
+    pub async fn retained_message(&self, topic: &str) -> Option<Arc<message::Message>> {
         let found = self.hub.retained.lookup(topic.as_bytes(), &self.hub.expiry);
-        Some(found.await.ok()??.publish.payload.to_vec())
+        found.await.ok()?
     }
 
     /// Submits the messages of one device to the site in order, and waits if the queue is full.

@@ -481,7 +481,7 @@ fn log_refused(
 ) {
     hub.monitor.counters.connections_refused.add(1);
     note_refusal(hub, peer, Some(connect), violation);
-    let certified = peer.identity.clone().map(Bytes::from);
+    let certified = peer.identity.as_ref().map(|it| it.name.clone().into());
     let user = certified.or_else(|| connect.user.clone());
     let user = user.map(|user| format!(" (user {})", name(&user)));
     let who = format!("client {}{}", name(client_id), user.unwrap_or_default());
@@ -491,7 +491,7 @@ fn log_refused(
 /// Puts a client on the list of those that were refused.
 fn note_refusal(hub: &Hub, peer: &Peer, connect: Option<&Connect>, reason: &dyn Display) {
     let client_id = connect.map_or(&[][..], |connect| &connect.client_id);
-    let certified = peer.identity.as_deref().map(str::as_bytes);
+    let certified = peer.identity.as_ref().map(|it| it.name.as_bytes());
     let user = certified.or_else(|| connect?.user.as_deref());
     let departure = Departure::new(client_id, user, &peer.address, reason);
     hub.monitor.departures.note(departure.refused());

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Bytes, BytesMut};
+use door::rights::Resource;
 pub(crate) use edge_site::headers::SITE_TIME as STAMP;
 use edge_site::headers::{
     CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, ESCAPE, EXPIRY_S, INPUT_TOPIC, KEPT, ONLY_FOR,
@@ -31,7 +32,7 @@ use edge_site::{
     Appended, Items, LogPosition, RecordParts, RecordView, Refused, TopicConfig, TopicPartition,
     record_bytes,
 };
-use routes::{Kind, View};
+use routes::{Kind, RULE_SENDER_PREFIX, View};
 
 pub(crate) use self::attempt::Attempt;
 use crate::codec::packet::{Publish, PublishProperties, QoS};
@@ -81,14 +82,25 @@ impl Message {
         self.publish.bytes() + self.client_id.len()
     }
 
-    /// The [`View::input_topics`] of the message's record, which exist if a Kafka client produced
-    /// the output of a rule.
+    /// The [`View::input_topics`] of the message's record. A rule or a Kafka client can set them.
     pub(crate) fn input_topics(&self) -> impl Iterator<Item = &[u8]> {
         let properties = self.publish.properties.iter();
-        let produced = properties.filter(|_| self.client_id == produced::PRODUCER);
-        let user = produced.flat_map(|properties| &properties.user);
+        let may_set = || self.client_id == produced::PRODUCER || is_rule(&self.client_id);
+        let user = properties
+            .filter(move |_| may_set())
+            .flat_map(|properties| &properties.user);
         user.filter_map(|(name, topic)| (name == INPUT_TOPIC).then_some(&topic[..]))
     }
+
+    /// Whether a subscriber may get the message. `may_read` checks its rights.
+    #[inline]
+    pub fn may_be_read(&self, may_read: impl Fn(Resource<'_>) -> bool) -> bool {
+        routes::may_receive(&self.publish.topic, self.input_topics(), may_read)
+    }
+}
+
+fn is_rule(client_id: &[u8]) -> bool {
+    client_id.starts_with(RULE_SENDER_PREFIX.as_bytes())
 }
 
 /// The approximate memory of a delivery, excluding its strings and payload.
@@ -201,11 +213,12 @@ impl Delivery {
 /// The result of an append.
 pub(crate) type Outcome = Result<Appended, Refused>;
 
-/// Returns the user properties with reserved names escaped. Most messages need no copy.
-fn escaped(user: &[(Bytes, Bytes)]) -> Cow<'_, [(Bytes, Bytes)]> {
+/// Returns the user properties with reserved names escaped. Most messages need no copy. The input
+/// topics that a rule has set keep their name, so that every reader of the record honours them.
+fn escaped<'u>(user: &'u [(Bytes, Bytes)], client_id: &[u8]) -> Cow<'u, [(Bytes, Bytes)]> {
     let mut all = Cow::Borrowed(user);
     for (at, (name, _)) in user.iter().enumerate() {
-        if is_reserved(name) {
+        if is_reserved(name) && !(name == INPUT_TOPIC && is_rule(client_id)) {
             all.to_mut()[at].0 = [ESCAPE, name].concat().into();
         }
     }
@@ -278,7 +291,7 @@ impl<'a> AsRecord<'a> {
                 publish,
                 client_id,
                 expiry_s: expiry_s.map(|seconds| seconds.to_string()),
-                user: properties.map_or(Cow::Borrowed(&[]), |properties| escaped(&properties.user)),
+                user: properties.map_or(Cow::Borrowed(&[]), |it| escaped(&it.user, client_id)),
                 only_for: None,
             }),
         }

@@ -7,6 +7,7 @@
 
 mod early;
 pub(crate) mod ended;
+pub(crate) mod ending;
 mod listing;
 pub(crate) mod mailbox;
 mod missed;

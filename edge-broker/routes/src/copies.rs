@@ -4,15 +4,20 @@
 //! By its `mqtt.topic`, each such record would be published again, and would repeat a command. So
 //! would a retry or a dead letter without that header, if a route leads to its topic.
 //!
+//! A stream job that writes to the topic of its input under a new key keeps the old `mqtt.topic`,
+//! too. Such a record is never published by its key, because rights were checked for the header.
+//!
 //! A message that another gateway forwards can look exactly like the output of a stream job. So the
 //! Kafka door, which knows the sender, stores a [`CopyVerdict`] in the batch.
 
 use bytes::Bytes;
 use edge_site::RecordView;
-use edge_site::headers::{CLIENT_ID, CopyVerdict, ORIGIN, SOURCE, TOPIC, origin_of_backfill};
+use edge_site::headers::{
+    CLIENT_ID, ClientMarks, CopyVerdict, SOURCE, TOPIC, TopicRules, topic_header,
+};
 
-use crate::Routes;
 use crate::record::mqtt_topic;
+use crate::{Routes, is_output_topic};
 
 /// The prefixes of the headers that frameworks add to a record that a consumer failed to process.
 const ERROR_HEADERS: [&[u8]; 9] = [
@@ -57,7 +62,7 @@ fn original_topic<'r>(record: &RecordView<'r>) -> Option<&'r str> {
     str::from_utf8(original?).ok()
 }
 
-/// The kind of a message's copy in a topic that the routes do not lead its MQTT topic to.
+/// The kind of a message's copy in a place that the routes do not lead its MQTT topic to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CopyKind {
     /// A retry or a dead letter, by its error headers.
@@ -88,13 +93,6 @@ impl CopyKind {
     }
 }
 
-/// The verdict that [`origin_of_backfill`] has put into a record.
-pub(crate) fn verdict_of_backfill(record: &RecordView<'_>) -> CopyVerdict {
-    let mut decided = [CopyVerdict::Withheld, CopyVerdict::Published].into_iter();
-    let found = decided.find(|it| record.header(ORIGIN) == Some(origin_of_backfill(*it)));
-    found.unwrap_or(CopyVerdict::Open)
-}
-
 impl Routes {
     /// Sets whether plain copies are withheld from MQTT if their batch has no verdict.
     pub fn withholding_copies(mut self, withholds: bool) -> Routes {
@@ -103,9 +101,15 @@ impl Routes {
     }
 
     /// The kind of copy that a Kafka client's record in `topic` is, if it is one.
-    pub fn copy_kind(&self, topic: &str, record: &RecordView<'_>) -> Option<CopyKind> {
+    pub fn copy_kind(
+        &self,
+        topic: &str,
+        record: &RecordView<'_>,
+        marks: ClientMarks,
+    ) -> Option<CopyKind> {
         let kind = CopyKind::by_headers(record)?;
-        self.belongs_elsewhere(topic, record, kind).then_some(kind)
+        self.belongs_elsewhere(topic, record, kind, marks)
+            .then_some(kind)
     }
 
     /// Whether copies of this kind are kept from subscribers, devices and bridges.
@@ -126,10 +130,11 @@ impl Routes {
         &self,
         topic: &str,
         record: &RecordView<'_>,
-        verdict: CopyVerdict,
+        marks: ClientMarks,
     ) -> bool {
         CopyKind::by_headers(record).is_some_and(|kind| {
-            self.withholds_kind(kind, verdict) && self.belongs_elsewhere(topic, record, kind)
+            self.withholds_kind(kind, marks.verdict)
+                && self.belongs_elsewhere(topic, record, kind, marks)
         })
     }
 
@@ -145,23 +150,59 @@ impl Routes {
 
     /// Whether a record with the headers of a copy has an MQTT topic, and is not in the topic of
     /// its original.
-    fn belongs_elsewhere(&self, topic: &str, record: &RecordView<'_>, kind: CopyKind) -> bool {
-        if record.header(TOPIC).is_some() {
-            return self.leads_elsewhere(topic, record);
+    fn belongs_elsewhere(
+        &self,
+        topic: &str,
+        record: &RecordView<'_>,
+        kind: CopyKind,
+        marks: ClientMarks,
+    ) -> bool {
+        if topic_header(record, marks.rules).flatten().is_some() {
+            return self.misfit(topic, record, marks).is_some();
         }
         kind == CopyKind::Failed
             && original_topic(record) != Some(topic)
             && self.reverse(topic).of_key(record.key).is_some()
     }
 
-    /// Whether the message in a record's headers belongs in another topic. Its own client id
+    /// What of a record does not fit the message in its headers. That message's own client id
     /// counts, or a route to `of.{client}` would seem to lead to `of.hmi-retry`, too.
-    fn leads_elsewhere(&self, topic: &str, record: &RecordView<'_>) -> bool {
-        let Some(named) = mqtt_topic(record, || None) else {
-            return false;
-        };
+    pub(crate) fn misfit(
+        &self,
+        topic: &str,
+        record: &RecordView<'_>,
+        marks: ClientMarks,
+    ) -> Option<Misfit> {
+        let named = mqtt_topic(record, marks.rules, || None)?;
         let client = Bytes::copy_from_slice(record.header(CLIENT_ID).unwrap_or_default());
         let (decision, _) = self.decide(&Bytes::copy_from_slice(&named), &client);
-        decision.topic != topic
+        if decision.topic != topic {
+            return Some(Misfit::Topic);
+        }
+        // The key that the message's own route gives it may read as a topic by another route.
+        if record.key == Some(&decision.key) || !is_key_checked(record, marks) {
+            return None;
+        }
+        let reverse = self.reverse(topic);
+        let by_key = reverse.of_key(record.key)?;
+        (*by_key != *named && is_output_topic(&by_key)).then(|| Misfit::Key(by_key.into()))
     }
+}
+
+/// How a record differs from the one that the routes make of the message in its headers.
+pub(crate) enum Misfit {
+    /// It is in another topic.
+    Topic,
+    /// Its key stands for this other MQTT topic, so nobody can tell which one it is about.
+    Key(Box<[u8]>),
+}
+
+/// Whether a record's key has to agree with its `mqtt.topic`. That of a forwarded message need not,
+/// because the routes of another gateway have made it.
+fn is_key_checked(record: &RecordView<'_>, marks: ClientMarks) -> bool {
+    let has = |wanted| record.headers().any(|(name, _)| name == wanted);
+    marks.rules == TopicRules::LastHeader
+        && marks.verdict == CopyVerdict::Withheld
+        && has(CLIENT_ID)
+        && !has(SOURCE)
 }

@@ -12,6 +12,7 @@
 mod config;
 mod copies;
 mod history;
+mod inputs;
 mod message_limit;
 mod output;
 mod own_time;
@@ -35,15 +36,16 @@ use edge_site::{AckLevel, COMMANDS_TOPIC, check_topic_name};
 pub use config::{RouteConfig, RouteError};
 pub use copies::CopyKind;
 pub use history::{RouteHistory, RoutesNow};
+pub use inputs::{guarding_inputs, may_receive};
 pub use message_limit::{grown_limit, raised_limit};
 pub use output::{
-    RETAINED_OUTPUTS, Sources, as_output_topic, input_topic_header, is_output_topic,
-    retained_topic, spooled_header,
+    KeptHeaders, RETAINED_OUTPUTS, Sources, as_output_topic, input_topic_header, retained_topic,
+    spooled_header,
 };
 pub use own_time::{AHEAD_MS_MAX, Implausible, OWN_TIME, check_own_time, own_time_header};
 pub use partial::Partial;
 pub use publisher::{Appending, Publisher, RULE_SENDER_PREFIX, RuleMessage};
-pub use record::{MqttTopics, TOPIC_HEADER};
+pub use record::{MqttTopics, TOPIC_HEADER, is_output_topic};
 pub use reverse::ReverseRoutes;
 use template::{Template, Values, capture};
 pub use topic_settings::RouteSetting;

@@ -3,7 +3,7 @@
 //!
 //! The headers are, in order: `edge-rule`, `edge-origin` if a Kafka client wrote the input,
 //! `mqtt.topic`, an `edge-input-topic` for each other MQTT topic that contributed, and the input's
-//! other headers.
+//! other headers. A rule that chooses the output's payload keeps only those of the gateway.
 //!
 //! If a window's row has more than five input topics, some are merged into wildcard filters. A
 //! reader who is denied any input topic is also denied the output, even at a gateway that acts as
@@ -14,12 +14,13 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use edge_site::Header;
 use edge_site::headers::{
-    CLIENT_ID, IMPORTED, INPUT_TOPIC, ORIGIN, PARTIAL, READ_BY, RETAIN, RULE, SPOOLED, TOPIC, VIA,
+    CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, IMPORTED, INPUT_TOPIC, ORIGIN, PARTIAL,
+    PAYLOAD_FORMAT, READ_BY, RESERVED, RESPONSE_TOPIC, RETAIN, RULE, SPOOLED, TOPIC, VIA,
     unescaped,
 };
 
 use crate::view::{Kind, Origin, View};
-use crate::{OWN_TIME, Partial, is_mqtt_topic};
+use crate::{OWN_TIME, Partial, is_output_topic};
 
 /// The compacted topic with a copy of the last retained output for each MQTT topic. A key is the
 /// output's topic of the log, a slash, and the MQTT topic.
@@ -31,10 +32,21 @@ const INPUTS_MAX: usize = 4;
 /// The maximum size of a header, excluding its value.
 const HEADER_BYTES: usize = 24;
 
-/// Whether the output of a rule can have this MQTT topic.
-pub fn is_output_topic(name: &[u8]) -> bool {
-    let is_text = name.len() <= usize::from(u16::MAX) && str::from_utf8(name).is_ok();
-    is_text && is_mqtt_topic(name) && !name.starts_with(b"$")
+/// The reserved headers whose values the sender of a message chooses freely.
+const SENDER_HEADERS: [&[u8]; 4] = [
+    CONTENT_TYPE,
+    RESPONSE_TOPIC,
+    CORRELATION_DATA,
+    PAYLOAD_FORMAT,
+];
+
+/// Which headers of its input an output keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeptHeaders {
+    /// The properties of the message, too.
+    All,
+    /// Only those by which a gateway delivers the message, and knows where it has been.
+    Own,
 }
 
 /// Percent-encodes the characters that keep a text from being the MQTT topic of an output: `+`,
@@ -115,9 +127,21 @@ impl View<'_> {
             .ok()
     }
 
+    fn is_own_header(&self, name: &[u8]) -> bool {
+        if unescaped(name) == PARTIAL {
+            return self.partial().is_some();
+        }
+        name == VIA || RESERVED.contains(&name) && !SENDER_HEADERS.contains(&name)
+    }
+
     /// The headers of an output that a rule makes of this record alone. It keeps the record's MQTT
     /// topic, unless `own_topic` is a valid one.
-    pub fn output_headers(&self, rule: &Bytes, own_topic: Option<&[u8]>) -> Vec<Header> {
+    pub fn output_headers(
+        &self,
+        rule: &Bytes,
+        own_topic: Option<&[u8]>,
+        kept: KeptHeaders,
+    ) -> Vec<Header> {
         let mut all = vec![rule_header(rule)];
         if self.origin() == Origin::Kafka {
             all.push(header(ORIGIN, b"kafka"));
@@ -128,7 +152,9 @@ impl View<'_> {
             all.push(header(INPUT_TOPIC, input));
         }
         for (name, value) in self.record.headers() {
-            if ![RULE, ORIGIN, TOPIC, INPUT_TOPIC, READ_BY, SPOOLED, OWN_TIME].contains(&name) {
+            let is_replaced =
+                [RULE, ORIGIN, TOPIC, INPUT_TOPIC, READ_BY, SPOOLED, OWN_TIME].contains(&name);
+            if !is_replaced && (kept == KeptHeaders::All || self.is_own_header(name)) {
                 all.push(Header {
                     key: Bytes::copy_from_slice(name),
                     value: value.map(Bytes::copy_from_slice),

@@ -21,6 +21,8 @@ pub struct RuleMessage {
     pub payload: Bytes,
     /// The `edge-via` of the rule's input, or empty.
     pub via: Bytes,
+    /// The result of [`guarding_inputs`](crate::guarding_inputs).
+    pub input_topics: Vec<Bytes>,
     /// The message's retain flag.
     pub retain: bool,
     /// The time at which the rule produced the message.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use door::rights::Resource;
 use edge_site::RecordView;
-use edge_site::headers::CopyVerdict;
+use edge_site::headers::{TopicRules, topic_header};
 
 use crate::{ReverseRoutes, Routes, is_mqtt_topic};
 
@@ -32,36 +32,34 @@ impl Routes {
     }
 
     /// Looks up the routes into a topic once, for any number of its records.
-    pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
-        MqttTopics(self.reverse(topic), self)
+    pub fn mqtt_topics<'t>(&'t self, topic: &'t str, rules: TopicRules) -> MqttTopics<'t> {
+        MqttTopics {
+            reverse: self.reverse(topic),
+            routes: self,
+            rules,
+        }
     }
 }
 
 /// The MQTT topics of records that Kafka clients write to one topic.
-pub struct MqttTopics<'t>(ReverseRoutes<'t>, &'t Routes);
+pub struct MqttTopics<'t> {
+    reverse: ReverseRoutes<'t>,
+    routes: &'t Routes,
+    rules: TopicRules,
+}
 
 impl MqttTopics<'_> {
-    /// The MQTT topic under which subscribers get a record. `None` means that they do not get it.
-    /// This knows nothing of the record's batch, unlike [`crate::View::is_for_subscribers`].
-    pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
-        if self
-            .1
-            .withholds_copy(self.0.name, record, CopyVerdict::Open)
-        {
-            return None;
-        }
-        self.including_copies(record)
-    }
-
-    /// Like [`Self::of`], but a withheld copy has its MQTT topic, too.
+    /// The MQTT topic of a record. A withheld copy has one, too.
     pub(crate) fn including_copies<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
-        mqtt_topic(record, || self.0.of_key(record.key)).filter(|_| !self.withholds(record))
+        let topic = mqtt_topic(record, self.rules, || self.reverse.of_key(record.key));
+        topic.filter(|_| !self.withholds(record))
     }
 
     /// Whether a record has no MQTT topic only because of [`Routes::withholding_misrouted`].
     pub fn withholds(&self, record: &RecordView<'_>) -> bool {
-        self.1.withholds_misrouted
-            && mqtt_topic(record, || None).is_some_and(|named| !self.0.is_target(self.1, &named))
+        let is_misrouted = |named: Cow<'_, [u8]>| !self.reverse.is_target(self.routes, &named);
+        self.routes.withholds_misrouted
+            && mqtt_topic(record, self.rules, || None).is_some_and(is_misrouted)
     }
 
     /// Returns an MQTT topic or filter that `may_write` refuses and that the record could claim
@@ -78,8 +76,8 @@ impl MqttTopics<'_> {
             return Some(Bytes::copy_from_slice(topic));
         }
         // If a header names the MQTT topic, a key that replaces no record may be any text.
-        let has_header = mqtt_topic(record, || None).is_some();
-        self.0
+        let has_header = mqtt_topic(record, self.rules, || None).is_some();
+        self.reverse
             .denied_key(record.key, compacts || !has_header, &may_write)
     }
 }
@@ -88,20 +86,25 @@ impl MqttTopics<'_> {
 /// that is not a valid topic to publish to, or begins with `$`.
 pub(crate) fn mqtt_topic<'r>(
     record: &RecordView<'r>,
+    rules: TopicRules,
     by_route: impl FnOnce() -> Option<Cow<'r, [u8]>>,
 ) -> Option<Cow<'r, [u8]>> {
-    let topic = match record.headers().find(|(name, _)| *name == TOPIC_HEADER) {
-        Some((_, named)) => Cow::Borrowed(named?),
+    let topic = match topic_header(record, rules) {
+        Some(named) => Cow::Borrowed(named?),
         None => by_route()?,
     };
-    let is_short = topic.len() <= usize::from(u16::MAX);
     // A name with control characters is still a topic. It is counted when it is withheld.
-    let is_name = is_short && str::from_utf8(&topic).is_ok() && is_mqtt_topic(&topic);
-    (is_name && !topic.starts_with(b"$")).then_some(topic)
+    is_output_topic(&topic).then_some(topic)
 }
 
-/// Every MQTT topic that the headers of a record name. This broker uses the first, but other
-/// software may use the last.
+/// Whether a Kafka client's record or the output of a rule can have this MQTT topic.
+pub fn is_output_topic(name: &[u8]) -> bool {
+    let is_text = name.len() <= usize::from(u16::MAX) && str::from_utf8(name).is_ok();
+    is_text && is_mqtt_topic(name) && !name.starts_with(b"$")
+}
+
+/// Every MQTT topic that the headers of a record name. Only one counts here, but other software may
+/// use another.
 fn named_topics<'r>(record: &RecordView<'r>) -> impl Iterator<Item = &'r [u8]> + use<'r> {
     let named = record.headers().filter(|(name, _)| *name == TOPIC_HEADER);
     named.filter_map(|(_, topic)| topic.filter(|topic| !topic.is_empty()))

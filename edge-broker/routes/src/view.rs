@@ -26,12 +26,12 @@ use std::borrow::Cow;
 
 use door::rights::{Resource, is_history_name};
 use edge_site::headers::{
-    CLIENT_ID, CopyVerdict, EXPIRY_S, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, QOS, READ_BY,
-    RETAIN, RULE, TOPIC,
+    CLIENT_ID, ClientMarks, EXPIRY_S, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, QOS, READ_BY,
+    RETAIN, RULE, TOPIC, TopicRules, marks_of_backfill, topic_header,
 };
 use edge_site::{COMMANDS_SENDER, RecordBatch, RecordView};
 
-use crate::copies::verdict_of_backfill;
+use crate::copies::Misfit;
 use crate::record::mqtt_topic;
 use crate::{MqttTopics, RULE_SENDER_PREFIX, Routes};
 
@@ -76,7 +76,7 @@ pub struct Viewer<'t> {
     topic: &'t str,
     /// The lookup of MQTT topics, if a Kafka client wrote the batch.
     produced: Option<MqttTopics<'t>>,
-    verdict: CopyVerdict,
+    marks: ClientMarks,
 }
 
 /// A record, with its kind and its MQTT topic.
@@ -86,27 +86,25 @@ pub struct View<'r> {
     pub record: RecordView<'r>,
     kind: Kind,
     topic: Option<Cow<'r, [u8]>>,
+    rules: TopicRules,
     is_withheld_copy: bool,
-    /// See [`Routes::original_mqtt_topic`].
+    /// A further topic that guards a copy, such as its [`Routes::original_mqtt_topic`].
     original_topic: Option<Box<[u8]>>,
 }
 
 impl Routes {
     /// The viewer for a batch in a topic of the log.
     pub fn viewer_of<'t>(&'t self, topic: &'t str, batch: &RecordBatch) -> Viewer<'t> {
-        Viewer {
-            verdict: batch.copy_verdict(),
-            ..self.viewer(topic, batch.is_of_client())
-        }
+        self.viewer(topic, batch.client_marks())
     }
 
-    /// The viewer for a reader that has no batch, or does not ask which copies are withheld.
-    pub fn viewer<'t>(&'t self, topic: &'t str, from_client: bool) -> Viewer<'t> {
+    /// The viewer for a reader that no longer has the batch. Only that of a Kafka client has marks.
+    pub fn viewer<'t>(&'t self, topic: &'t str, marks: Option<ClientMarks>) -> Viewer<'t> {
         Viewer {
             routes: self,
             topic,
-            produced: from_client.then(|| self.mqtt_topics(topic)),
-            verdict: CopyVerdict::Open,
+            produced: marks.map(|marks| self.mqtt_topics(topic, marks.rules)),
+            marks: marks.unwrap_or_default(),
         }
     }
 }
@@ -116,32 +114,44 @@ impl Viewer<'_> {
     #[inline]
     pub fn view<'r>(&'r self, record: RecordView<'r>) -> View<'r> {
         if let Some(topics) = &self.produced {
-            let topic = topics.including_copies(&record);
-            return View {
+            let (topic, rules) = (topics.including_copies(&record), self.marks.rules);
+            let view = View {
                 record,
                 kind: Kind::Produced,
+                rules,
                 is_withheld_copy: topic.is_some()
-                    && self
-                        .routes
-                        .withholds_copy(self.topic, &record, self.verdict),
-                topic: topic.or_else(|| dollar_topic(&record)),
+                    && self.routes.withholds_copy(self.topic, &record, self.marks),
+                topic: topic.or_else(|| dollar_topic(&record, rules)),
                 original_topic: self.routes.original_mqtt_topic(&record),
             };
+            return self.without_doubtful_topic(view, self.marks);
         }
         let mut view = View::of_own(record);
         if view.kind == Kind::Copied {
-            let verdict = verdict_of_backfill(&record);
-            view.is_withheld_copy = self.routes.withholds_copy(self.topic, &record, verdict);
+            let marks = marks_of_backfill(record.header(ORIGIN));
+            view.is_withheld_copy = self.routes.withholds_copy(self.topic, &record, marks);
             view.original_topic = self.routes.original_mqtt_topic(&record);
             view.topic = view
                 .topic
-                .or_else(|| self.by_route(&record).map(Cow::Owned));
+                .or_else(|| self.by_route(&record, marks.rules).map(Cow::Owned));
+            return self.without_doubtful_topic(view, marks);
         }
         view
     }
 
-    fn by_route(&self, record: &RecordView<'_>) -> Option<Vec<u8>> {
-        let topics = self.routes.mqtt_topics(self.topic);
+    /// A copy under another key lies among the true messages of its header's topic. Rules and
+    /// uplinks must not take it for one of them. The denials of both topics cover it.
+    fn without_doubtful_topic<'r>(&self, mut view: View<'r>, marks: ClientMarks) -> View<'r> {
+        if view.is_withheld_copy
+            && let Some(Misfit::Key(by_key)) = self.routes.misfit(self.topic, &view.record, marks)
+        {
+            (view.topic, view.original_topic) = (None, Some(by_key));
+        }
+        view
+    }
+
+    fn by_route(&self, record: &RecordView<'_>, rules: TopicRules) -> Option<Vec<u8>> {
+        let topics = self.routes.mqtt_topics(self.topic, rules);
         topics.including_copies(record).map(Cow::into_owned)
     }
 
@@ -153,29 +163,34 @@ impl Viewer<'_> {
 
 /// Returns the MQTT topic in the record's header if it begins with `$`. A gateway that acts as
 /// central receives such messages from other gateways, and shows them with that topic.
-fn dollar_topic<'r>(record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
-    let topic = record.header(TOPIC).filter(|it| it.starts_with(b"$"));
+fn dollar_topic<'r>(record: &RecordView<'r>, rules: TopicRules) -> Option<Cow<'r, [u8]>> {
+    let topic = topic_header(record, rules)?.filter(|it| it.starts_with(b"$"));
     topic.map(Cow::Borrowed)
 }
 
-fn named_topic<'r>(record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
-    mqtt_topic(record, || None).or_else(|| dollar_topic(record))
+fn named_topic<'r>(record: &RecordView<'r>, rules: TopicRules) -> Option<Cow<'r, [u8]>> {
+    mqtt_topic(record, rules, || None).or_else(|| dollar_topic(record, rules))
 }
 
 impl<'r> View<'r> {
     /// Interprets a record that the gateway wrote, as far as possible without the routes.
     #[inline]
     pub fn of_own(record: RecordView<'r>) -> View<'r> {
+        let mut rules = TopicRules::FirstHeader;
         let (kind, topic) = match record.headers().next() {
             Some((TOPIC, Some(topic))) => (Kind::Published, Some(Cow::Borrowed(topic))),
-            Some((RULE, _)) => (Kind::Output, named_topic(&record)),
-            Some((ORIGIN, _)) => (Kind::Copied, named_topic(&record)),
-            _ => (Kind::Other, named_topic(&record)),
+            Some((RULE, _)) => (Kind::Output, named_topic(&record, rules)),
+            Some((ORIGIN, origin)) => {
+                rules = marks_of_backfill(origin).rules;
+                (Kind::Copied, named_topic(&record, rules))
+            }
+            _ => (Kind::Other, named_topic(&record, rules)),
         };
         View {
             record,
             kind,
             topic,
+            rules,
             is_withheld_copy: false,
             original_topic: None,
         }
@@ -283,7 +298,8 @@ impl<'r> View<'r> {
 
     /// Whether the record is kept from MQTT as a copy, or by [`Routes::withholding_misrouted`].
     pub fn is_withheld(&self) -> bool {
-        self.is_withheld_copy || self.topic.is_none() && named_topic(&self.record).is_some()
+        self.is_withheld_copy
+            || self.topic.is_none() && named_topic(&self.record, self.rules).is_some()
     }
 
     /// Whether the record is imported history, or was made of that.
@@ -347,7 +363,9 @@ impl<'r> View<'r> {
     /// read it.
     pub fn covered_by(&self) -> impl Iterator<Item = &[u8]> {
         let view: &View<'_> = self;
-        let own = view.topic().or_else(|| view.record.header(TOPIC));
+        let own = view
+            .topic()
+            .or_else(|| topic_header(&view.record, view.rules)?);
         let original = view.original_topic.as_deref();
         own.into_iter().chain(original).chain(view.input_topics())
     }

@@ -250,14 +250,16 @@ impl Engine {
         }
     }
 
-    /// Removes the retained message of an MQTT topic, if the rule publishes.
-    pub fn clear_retained(&mut self, topic: &[u8]) {
+    /// Removes the retained message of an MQTT topic, if the rule publishes. `inputs` are the
+    /// topics that guard that message.
+    pub fn clear_retained(&mut self, topic: &[u8], inputs: &[Vec<u8>]) {
         let Some(mut outlet) = self.outlet.clone() else {
             return;
         };
         outlet.settings.retain = true;
         let mut step = Step::default();
-        if let Ok(message) = outlet.message([topic, b"", b""], Dating::default(), &step) {
+        let inputs = inputs.iter().map(Vec::as_slice).collect();
+        if let Ok(message) = outlet.message([topic, b"", b""], inputs, Dating::default(), &step) {
             step.publish(message);
             self.steps.push(step);
         }

@@ -352,7 +352,7 @@ impl Read {
         } else {
             &[]
         };
-        let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client);
+        let viewer = self.routes.viewer(&self.topic.name, batch.client_marks);
         let (mut excluded, mut excluded_bytes, mut stop) = (0, 0, None);
         let (mut next, end) = (batch.entry_at(span.from), batch.entries.len());
         for number in wanted.iter().map(|it| *it as usize).chain([end]) {

@@ -147,7 +147,7 @@ impl Decoder {
     /// Encodes a batch's records from `part.next` on, and updates `part`. Returns false once the
     /// encoder is full.
     fn encode(&self, batch: &RecordBatch, part: &mut Part, encoder: &mut dyn Encoder) -> bool {
-        let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
+        let viewer = self.routes.viewer_of(&self.topic.name, batch);
         // Timestamps that a Kafka client set by its own clock are not corrected.
         let has_gateway_time = !batch.is_of_client() || batch.header().is_log_append_time();
         let corrections = if has_gateway_time {

@@ -32,7 +32,7 @@ pub enum UserCommand {
         #[arg(long, value_name = "FILE")]
         password_file: Option<String>,
     },
-    /// Remove a user and disconnect its clients.
+    /// Remove a user, disconnect its clients and end its certificates for good.
     Remove {
         #[command(flatten)]
         common: Common,
@@ -58,6 +58,9 @@ pub struct AddUserArgs {
     /// Create no password, because the user logs in with a certificate of this name
     #[arg(long, conflicts_with = "password_file")]
     pub no_password: bool,
+    /// Do not ask before the first user disconnects the clients that have no login
+    #[arg(long, short)]
+    pub yes: bool,
 }
 
 /// Flags of `user set`.

@@ -15,7 +15,8 @@ mod listeners;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use admin::api::Setting;
+use admin::api::{ByName, Setting, path};
+use door::accounts::Removal;
 use host::failure::Failure;
 use serde::Serialize;
 
@@ -26,6 +27,7 @@ use self::listeners::Listeners;
 use super::{hosts, tell};
 use crate::cli::{CertificateArgs, CertificateCommand, Common};
 use crate::config::{Config, is_same_file};
+use crate::serve::offline;
 
 const NAME_LEN_MAX: usize = 64;
 
@@ -126,8 +128,30 @@ fn client(
     }
     let folder = Folder::open(common, out)?;
     let authority = Authority::open_or_make(&folder, kind)?;
-    let made = authority.certify_client(&folder, name)?;
+    let removal = last_removal(common, name).unwrap_or_else(|failure| {
+        tell(&format!(
+            "warning: the users cannot be read, so this certificate may be refused if a user \
+             {name} was ever removed: {}\n",
+            base::escape(&failure.message)
+        ));
+        None
+    });
+    let made = authority.certify_client(&folder, name, removal)?;
     common.answer(&made, client_text)
+}
+
+/// Asks the gateway for the last removal of a user, or reads its log if it is stopped.
+fn last_removal(common: &Common, name: &str) -> Result<Option<Removal>, Failure> {
+    if let Some((gateway, _)) = common.running() {
+        return gateway.ask(path::LAST_REMOVAL, &ByName { name: name.into() });
+    }
+    let data = common.data_folder()?;
+    if matches!(data.join("identity").try_exists(), Ok(false)) {
+        return Ok(None);
+    }
+    offline::read_log(&data, async |site: &edge_site::Site| {
+        users::last_removal(site, name).await.map_err(Failure::io)
+    })
 }
 
 fn server_text(made: &Issued, listeners: &Listeners) -> String {

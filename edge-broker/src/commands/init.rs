@@ -64,6 +64,11 @@ pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
     let config = validate(&text, &common)?;
     let site = config.site.name.clone();
     let settings = config.settings();
+    if let Some(gateway) = &gateway
+        && !super::guests::announce(gateway, !args.yes && !args.common.json)?
+    {
+        return super::print("nothing was done\n");
+    }
 
     let certificate = CertificateArgs {
         common,

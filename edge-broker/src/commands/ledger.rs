@@ -215,6 +215,10 @@ fn remedy(cause: &str) -> &'static str {
             "Raise storage.bytes_max, or bring the client back: edge-broker sessions."
         }
         "no_fields" => "Leave topics with such payloads out of the uplink, or use another format.",
+        "withheld_copy" => {
+            "Most copies would repeat a message, and need no remedy. A stream job that means to \
+             publish must set the header mqtt.topic, and remove the header mqtt.client_id."
+        }
         _ => "The gateway runs a newer version than this command, which does not know the cause.",
     }
 }

@@ -20,6 +20,7 @@ pub mod export;
 pub mod fleet;
 mod format;
 pub mod group;
+mod guests;
 mod hosts;
 pub mod import;
 pub mod init;

@@ -41,6 +41,10 @@ pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
 }
 
 fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
+    let gateway = args.common.gateway()?;
+    if !super::guests::announce(&gateway, !args.yes && !args.common.json)? {
+        return super::print("nothing was done\n");
+    }
     let request = AddUser {
         name: args.name.clone(),
         change: args.rights.change(),
@@ -49,7 +53,7 @@ fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
             false => password(args.password_file.as_deref())?,
         },
     };
-    let added: UserInfo = args.common.gateway()?.ask(path::ADD_USER, &request)?;
+    let added: UserInfo = gateway.ask(path::ADD_USER, &request)?;
     args.common.answer(&added, |user| match user.is_first {
         true => login_summary(user) + &anonymous_note(&args.common).unwrap_or_default(),
         false => login_summary(user),

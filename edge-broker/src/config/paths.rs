@@ -3,6 +3,8 @@
 //! It reads the environment, and checks whether files exist.
 
 use std::fmt;
+use std::fs::File;
+use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
 use host::failure::{Exit, Failure};
@@ -101,7 +103,11 @@ impl Source {
         let Some(path) = self.path() else {
             return Some(String::new());
         };
-        let bytes = base::read_text(path).ok()?;
+        let mut bytes = Vec::new();
+        let read = base::text_reader(File::open(path).ok()?).read_to_end(&mut bytes);
+        if read.is_err_and(|error| error.kind() != ErrorKind::InvalidData) {
+            return None;
+        }
         Some(String::from_utf8_lossy(&bytes).replace(['\0', '\u{fffd}'], ""))
     }
 
@@ -120,7 +126,10 @@ impl Source {
             let text = format!("configuration cannot be read: {}: {cause}", path.display());
             Failure::new(Exit::CONFIG, text).fix(fix)
         };
-        let bytes = base::read_text(path).map_err(|error| failure(error.to_string(), fix))?;
+        let bytes = base::read_text(path).map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => failure(error.to_string(), "save it as UTF-8"),
+            _ => failure(error.to_string(), fix),
+        })?;
         decode(bytes).map_err(|cause| failure(cause, "save it as UTF-8"))
     }
 }

@@ -11,6 +11,7 @@
 //! Quotas have a table of their own. Setting one therefore changes no right.
 
 mod files;
+mod removals;
 mod settings;
 mod table;
 
@@ -23,6 +24,7 @@ use edge_site::{ReadError, Site};
 
 use files::Files;
 pub use files::{FileUser, check_files, doubts};
+pub use removals::{Removals, last_removal};
 pub use settings::{Listener, Paths, Settings};
 pub use table::Table;
 
@@ -40,6 +42,8 @@ pub struct Users {
     pub accounts: Arc<Accounts>,
     /// Users that were added by a command, and the tombstones of those that were removed.
     pub users: Table<User>,
+    /// The last removal of each name.
+    pub removals: Removals,
     /// Groups.
     pub groups: Table<Group>,
     quotas: Table<Quota>,
@@ -89,6 +93,7 @@ impl Users {
         let users = Arc::new(Users {
             accounts: Arc::new(Accounts::new(settings.are_denials_silent)),
             users: Table::new(site.clone(), USERS).with_stand_in(User::tombstone),
+            removals: Removals::of(site),
             groups: Table::new(site.clone(), GROUPS).with_stand_in(deny_all_group),
             quotas: Table::new(site.clone(), QUOTAS),
             changing_quota: smol::lock::Mutex::new(()),
@@ -108,8 +113,12 @@ impl Users {
     pub async fn refresh(&self) -> Result<(), ReadError> {
         let _refreshing = self.refreshing.lock().await;
         let (users, groups) = (self.users.all().await?, self.groups.all().await?);
+        // The removals are written before the users, so they are read after them.
+        let removals = self.removals.all().await?;
         let current = self.accounts.tables();
-        let is_same = Arc::ptr_eq(&current.users, &users) && Arc::ptr_eq(&current.groups, &groups);
+        let is_same = Arc::ptr_eq(&current.users, &users)
+            && Arc::ptr_eq(&current.groups, &groups)
+            && Arc::ptr_eq(&current.removals, &removals);
         // Unreadable quotas must not lock anybody out.
         let quotas = self.quotas.all().await.unwrap_or_else(|error| {
             if current.is_unread {
@@ -122,6 +131,7 @@ impl Users {
         if current.is_unread || !is_same || !Arc::ptr_eq(&current.quotas, &quotas) {
             self.accounts.update(|tables| {
                 (tables.users, tables.groups) = (users, groups);
+                tables.removals = removals;
                 tables.quotas = quotas;
                 tables.is_unread = false;
             });

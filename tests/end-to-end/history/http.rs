@@ -1,5 +1,8 @@
 //! History and last values by HTTP.
 
+use std::io::Read;
+use std::net::{Shutdown, TcpStream};
+
 use serde_json::{Value, json};
 use test_support::assert_contains_all;
 use test_support::history::Asker;
@@ -10,10 +13,14 @@ const PAGE: &str = "Origin: https://panel.example.com\r\n";
 const NOON_MS: i64 = 1_700_049_600_000;
 
 fn start() -> (Gateway, Asker) {
+    start_with("")
+}
+
+fn start_with(config: &str) -> (Gateway, Asker) {
     let listener = "[[mqtt.listener]]\naddress = '127.0.0.1:0'\nallow_anonymous = 'loopback'\n";
     let text =
         format!("{listener}{listener}http = true\nread_origins = ['https://panel.example.com']");
-    let gateway = Setup::fresh().listeners(&text).start();
+    let gateway = Setup::fresh().config(config).listeners(&text).start();
     let rights =
         "--publish # --subscribe # --subscribe $history/# --subscribe $last/# --deny secret";
     let app = asker(&gateway, "app", rights);
@@ -129,6 +136,172 @@ fn an_answer_that_is_cut_says_how_to_go_on() {
         assert_contains(
             &csv,
             &format!("\r\n# cut after 7 rows: go on with /{path}/%23?"),
+        );
+    }
+}
+
+#[test]
+fn a_week_for_grafana_comes_whole_and_too_many_intervals_are_refused_with_a_remedy() {
+    const WEEK_MS: i64 = 7 * 86_400_000;
+    let (gateway, app) = start();
+    let topics = Vec::from_iter((0..6).map(|number| format!("plant/{number}/temp")));
+    let times = (NOON_MS..NOON_MS + WEEK_MS).step_by(15_000);
+    let readings = times.flat_map(|ms| topics.iter().map(move |it| (ms, it.as_str(), "temp t=7")));
+    let readings = Vec::from_iter(readings);
+    import(&gateway, &readings);
+    let until_ms = NOON_MS + WEEK_MS;
+    let week = format!("/history/plant/+/temp?since={NOON_MS}&until={until_ms}&field=t");
+
+    let rows = app.rows(&format!("{week}&every=1m"));
+    assert_eq!(rows.len(), 6 * 7 * 24 * 60);
+    let is_whole = |row: &Value| row["time"].is_string() && row["mean"] == 7.0 && row["count"] == 4;
+    assert!(rows.iter().all(is_whole));
+    let lines = |more: &str| {
+        app.text(&format!("{week}&format=csv{more}"))
+            .lines()
+            .count()
+    };
+    assert_eq!(lines(""), 1 + readings.len());
+
+    let refused = app.send(&format!("GET {week}&every=1s"), "");
+    assert_eq!(refused.status, 400);
+    assert_contains_all(&refused.body, &["16 MiB", "use every=30s"]);
+    assert_eq!(lines("&every=30s"), 1 + readings.len() / 2);
+}
+
+/// Stores more than the buffers of a socket take.
+fn store_pictures(gateway: &Gateway) {
+    let mut camera = gateway.connect(&Hello::v3("camera"));
+    for _ in 0..60 {
+        camera.publish_acked("still", &picture(200_000));
+    }
+}
+
+/// Asks for those pictures, and reads no more than the status.
+fn stall(asker: &Asker) -> TcpStream {
+    let (mut socket, mut status) = (asker.begin("GET /history/still", ""), [0; 12]);
+    socket.read_exact(&mut status).unwrap();
+    assert_eq!(str::from_utf8(&status), Ok("HTTP/1.1 200"));
+    socket
+}
+
+fn has_last_chunk(mut socket: TcpStream) -> bool {
+    let mut rest = Vec::new();
+    socket.read_to_end(&mut rest).unwrap();
+    rest.ends_with(b"\r\n0\r\n\r\n")
+}
+
+#[test]
+fn an_answer_lacks_its_last_chunk_if_its_login_or_its_right_ends() {
+    let (gateway, app) = start();
+    store_pictures(&gateway);
+    let other = asker(&gateway, "other", "--subscribe # --subscribe $history/#");
+    for (asker, change, is_whole) in [
+        (&app, "user set app --add --deny unrelated", true),
+        (&app, "user password app", false),
+        (&other, "user set other --subscribe #", false),
+    ] {
+        let socket = stall(asker);
+        gateway.command(change);
+        assert_eq!(has_last_chunk(socket), is_whole, "{change}");
+    }
+}
+
+#[test]
+fn slow_readers_of_one_user_leave_answers_for_the_others() {
+    let (gateway, app) = start();
+    store_pictures(&gateway);
+    let other = asker(&gateway, "other", "--subscribe # --subscribe $last/#");
+    let _stalled = [(); 8].map(|()| stall(&app));
+    assert_eq!(other.text("/last/a"), "[]\n");
+}
+
+#[test]
+fn a_closed_request_gives_up_its_place_but_netcat_gets_its_answer() {
+    let (gateway, app) = start();
+    store_pictures(&gateway);
+    let stalled = [(); 8].map(|()| stall(&app));
+    // The gateway cannot notice this by writing, as it cannot while it has nothing to write.
+    stalled[0].shutdown(Shutdown::Write).unwrap();
+    assert_eq!(app.text("/last/a"), "[]\n");
+    drop(stalled);
+
+    let netcat = app.begin("GET /history/still", "");
+    netcat.shutdown(Shutdown::Write).unwrap();
+    assert!(has_last_chunk(netcat));
+}
+
+#[test]
+fn the_next_page_says_if_retention_has_passed_its_beginning() {
+    let routes = "[storage]\nslice_bytes = '1MiB'\n";
+    let routes = format!("{routes}[[route]]\nfilter = 'b'\ntopic = 'brief'\n");
+    let (gateway, app) = start_with(&routes);
+    let mut camera = gateway.connect(&Hello::v3("camera"));
+    let mut expire = |last: &[(i64, &str, &str)]| {
+        // Retention judges only finished slices.
+        import(&gateway, last);
+        (0..8).for_each(|_| _ = camera.publish_acked("camera", &picture(300_000)));
+        gateway.command("topic set brief retention.ms=1");
+        wait_until("retention", 12 * SOON, || gateway.log("brief").is_empty());
+        gateway.command("topic set brief retention.ms=-1");
+    };
+    let next = |target: &str| {
+        app.rows(target).pop().unwrap()["next"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    let is_noted = |target: &str| app.text(target).contains("messages may be missing");
+
+    // What retention has removed before the first page is not missed.
+    publish_all(&gateway, &[("b", "0")]);
+    expire(&[(NOON_MS, "a", "1"), (NOON_MS + 1000, "a", "2")]);
+    publish_all(&gateway, &[("b", "3"), ("b", "4")]);
+    let pages = [
+        next("/history/+?since=0&field=&limit=1"),
+        next("/history/+?since=0&every=1s&limit=1"),
+        next("/history/b?since=0&limit=1"),
+    ];
+    assert_eq!(pages.each_ref().map(|it| is_noted(it)), [false; 3]);
+    expire(&[(NOON_MS + 2000, "a", "5")]);
+    assert_eq!(pages.each_ref().map(|it| is_noted(it)), [true; 3]);
+    assert!(!is_noted(&next(&pages[0])));
+}
+
+#[test]
+fn csv_has_no_formula_behind_a_semicolon_and_no_answer_a_control_character() {
+    let (gateway, app) = start();
+    let rows = [
+        (NOON_MS, "a;=1", "b;=2;-3"),
+        (NOON_MS, "\u{1b}[2J\u{9b}", "1"),
+    ];
+    import(&gateway, &rows);
+    let csv = app.text("/history/+?since=0&format=csv");
+    assert_contains_all(&csv, &[r#","a;'=1","b;'=2;-3","#, r",\u{1b}[2J\u{9b},"]);
+    assert_contains(&app.text("/history/+?since=0"), r"\u001b[2J\u009b");
+}
+
+#[test]
+fn an_answer_is_imported_with_its_binary_payloads() {
+    let (gateway, app) = start();
+    let payloads: [&[u8]; 4] = [&[0, 255], b"0x00ff", b"a;=1", b"cut off"];
+    let mut device = gateway.connect(&Hello::v3("device"));
+    for payload in payloads {
+        device.publish_acked("p/raw", payload);
+    }
+    let (folder, wanted) = (scratch(), whole(&app, "/history/p/raw", "payload"));
+    for format in ["csv", "jsonl"] {
+        let ((other, reader), file) = (start(), folder.path().join(format));
+        let answer = app.text(&format!("/history/p/raw?format={format}&limit=3"));
+        std::fs::write(&file, answer).unwrap();
+        let output = other.run(&["import", "messages", file.to_str().unwrap()]);
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert_contains(&said, "is only a note: cut after 3 rows");
+        assert!(!said.contains("unknown"), "{said}");
+        assert_eq!(whole(&reader, "/history/p/raw", "payload"), wanted[..3]);
+        assert_eq!(
+            whole(&reader, "/history/p/raw", "encoding"),
+            ["hex", "text", "text"]
         );
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::*;
-use test_support::gateway::{Setup, certificate_lines, command_on, make_certificates};
+use test_support::gateway::{Setup, ask_on, certificate_lines, command_on, make_certificates};
 use test_support::scratch;
 use test_support::tunnel::Way;
 
@@ -45,11 +45,52 @@ fn a_removed_user_with_a_certificate_is_sent_away_and_stays_out() {
     assert_eq!(code, 0x86);
     assert!(gateway.command("user list").starts_with("no users yet"));
     gateway.refusal(&["user", "set", "press-7", "--unlock"]);
+}
+
+#[test]
+fn the_certificates_of_a_removed_user_stay_dead_when_a_successor_gets_the_name() {
+    let dir = scratch();
+    let tls = dir.path().join("tls");
+    let (mut gateway, _) = with_certificates(dir.path());
+    let (add, certify) = (
+        "user add press-7 --no-password",
+        "certificate client press-7",
+    );
     gateway.command(add);
-    assert!(publishes(
-        &mut Client::connect(tunnel, &Hello::v5("c")),
-        "dev/press-7/a"
-    ));
+    let mut stolen = Vec::new();
+    for is_stopped in [false, true] {
+        let device = scratch();
+        for file in ["ca.crt", "press-7.crt", "press-7.key"] {
+            std::fs::copy(tls.join(file), device.path().join(file)).unwrap();
+        }
+        stolen.push(device);
+        gateway.command("user remove press-7");
+        if is_stopped {
+            gateway.stop();
+            ask_on(dir.path(), &Vec::from_iter(certify.split(' ')));
+            gateway = with_certificates(dir.path()).0;
+            gateway.command(add);
+        } else {
+            gateway.command(add);
+            gateway.command(certify);
+        }
+        let code = |folder: &Path| {
+            let way = Way::to(gateway.listener("mqtts", 0));
+            Client::connack_code(way.tls(folder, Some("press-7")).open(), &Hello::v5("c"))
+        };
+        let key = |folder: &Path| std::fs::read(folder.join("press-7.key")).unwrap();
+        for device in &stolen {
+            assert_eq!(code(device.path()), 0x86);
+            assert_ne!(key(device.path()), key(&tls));
+        }
+        gateway.wait_for_line("made before a user of this name was removed", SOON);
+        assert_eq!(code(&tls), 0);
+
+        // A renewal is no removal.
+        let before = key(&tls);
+        gateway.command(certify);
+        assert_eq!((code(&tls), key(&tls)), (0, before));
+    }
 }
 
 /// Without any user, a client may give a name and count as one without.

@@ -124,6 +124,15 @@ pub struct Connected {
     pub throttled: Throttled,
 }
 
+/// The clients without a login that the next user would disconnect.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Guests {
+    /// The door and the id of each one at this gateway.
+    pub here: Vec<(ClientKind, String)>,
+    /// The other gateways of the site that may have MQTT clients.
+    pub gateways: Vec<String>,
+}
+
 /// A client that left or was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gone {

@@ -3,7 +3,7 @@
 use door::accounts::Throttled;
 use mqtt_door::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
 
-pub use super::connections::{all, gone, turn_rates};
+pub use super::connections::{all, gone, guests, turn_rates};
 use super::refuse_topic;
 use crate::App;
 use crate::api::{

@@ -1,6 +1,7 @@
 //! Lists the connected and the disconnected clients across all three doors.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use base::background;
 use device_door::ConnectedDevice;
@@ -11,7 +12,7 @@ use mqtt_door::{ClientInfo, ClientOrder};
 
 use super::clients::ITEMS_MAX;
 use crate::App;
-use crate::api::{ClientKind, Connected, Gone, List, ListRequest};
+use crate::api::{ClientKind, Connected, Gone, Guests, List, ListRequest};
 
 /// Lists the connected clients whose ids match the pattern.
 pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
@@ -38,6 +39,33 @@ pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
         List { total, items }
     })
     .await
+}
+
+/// Lists the clients that the next user would disconnect.
+pub async fn guests(app: &App) -> Guests {
+    let mut guests = Guests::default();
+    if !app.users.accounts.tables().is_open_until_a_user() {
+        return guests;
+    }
+    let everybody = door::Pattern::exact("*");
+    let mqtt = app
+        .broker
+        .clients(everybody, ClientOrder::Id, ITEMS_MAX)
+        .await;
+    let mqtt = mqtt.rows.into_iter().filter(|it| it.is_guest);
+    guests
+        .here
+        .extend(mqtt.map(|it| (ClientKind::Mqtt, it.client_id)));
+    // A Kafka client has several connections.
+    let kafka = app.kafka.clients().into_iter().filter(|it| it.is_guest);
+    let kafka = BTreeSet::from_iter(kafka.map(|it| it.id));
+    guests
+        .here
+        .extend(kafka.into_iter().map(|id| (ClientKind::Kafka, id)));
+    let members = app.report().await.members.into_iter();
+    let others = members.filter(|it| !it.is_self && it.mqtt_clients != Some(0));
+    guests.gateways.extend(others.map(|it| it.name));
+    guests
 }
 
 /// Lists the clients that disconnected or were refused, newest first. Some have no id, so the

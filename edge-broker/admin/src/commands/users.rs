@@ -10,7 +10,7 @@ mod example;
 
 use base::background;
 use door::Anonymous;
-use door::accounts::{ANONYMOUS, DEFAULT, Group, User};
+use door::accounts::{ANONYMOUS, DEFAULT, Group, Removal, User};
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
 use door::quota::{Holder, Limit, QuotaChange};
 use door::rights::{Realm, Rules};
@@ -54,6 +54,10 @@ pub async fn add(app: &App, mut request: AddUser) -> Result<UserInfo, Refused> {
         ..User::default()
     };
     apply(app, request.change, &mut user).await?;
+    // A tombstone of an older version is the only record of its removal, and is replaced now.
+    if let Some(removal @ Removal::UNMARKED) = last_removal(app, name).await? {
+        store_removal(app, name, removal).await?;
+    }
     let accounts = &app.users.accounts;
     let checks = || {
         (
@@ -188,12 +192,33 @@ pub async fn password(app: &App, request: NewPassword) -> Result<UserInfo, Refus
     store_with_password(app, &request.name, user, request.password, Vec::new()).await
 }
 
-/// Removes a user and closes its connections. The name stays blocked until it is added again.
+/// Removes a user and closes its connections. The name stays blocked until it is added again, and
+/// its certificates for ever.
 pub async fn remove(app: &App, named: ByName) -> Result<ByName, Refused> {
-    stored_user(app, &named.name).await?;
+    if let Err(refused) = stored_user(app, &named.name).await {
+        let name = shell_word(&named.name);
+        return Err(refused.fix(format!(
+            "to end the certificates of a name without a user, first: edge-broker user add {name} \
+             --no-password"
+        )));
+    }
+    let mark = u128::from_le_bytes(random()?) as u64;
+    store_removal(app, &named.name, Removal { mark }).await?;
     store(app, &named.name, &User::tombstone()).await?;
     remove_quota(app, Holder::User(&named.name)).await?;
     Ok(named)
+}
+
+/// The last removal of a user of this name, whose mark a new certificate needs.
+pub async fn last_removal(app: &App, name: &str) -> Result<Option<Removal>, Refused> {
+    let user = app.users.users.get(name).await.map_err(registry_error)?;
+    let removal = app.users.removals.last(name, user.as_deref()).await;
+    removal.map_err(registry_error)
+}
+
+async fn store_removal(app: &App, name: &str, removal: Removal) -> Result<(), Refused> {
+    let stored = app.users.removals.set(name, removal).await;
+    stored.map_err(|error| refuse_topic(app, error))
 }
 
 /// All groups by name.

@@ -403,10 +403,9 @@ pub async fn outline(
 }
 
 async fn retained_payload(app: &App, visitor: &Visitor, topic: &str) -> Option<Vec<u8>> {
-    if !visitor.allows(Action::Read, Resource::Topic(topic.as_bytes())) {
-        return None;
-    }
-    base::within(RETAINED_WAIT_MAX, app.broker.retained_payload(topic)).await?
+    let message = base::within(RETAINED_WAIT_MAX, app.broker.retained_message(topic)).await??;
+    let may_read = message.may_be_read(|it| visitor.allows(Action::Read, it));
+    may_read.then(|| message.publish.payload.to_vec())
 }
 
 /// The MQTT topic and the payload of a record.
@@ -454,11 +453,15 @@ pub async fn retained(app: &App, visitor: &Visitor, query: &PageRequest) -> Resu
         let is_visible = |topic: &[u8]| readable.matches(topic);
         app.broker.retained_among(filter, &is_visible, rows).await
     };
-    // The rights may have changed meanwhile.
-    let readable = visitor.topics();
-    listed
-        .rows
-        .retain(|it| readable.matches(it.topic.as_bytes()));
+    // Only a message shows its input topics, and the rights may have changed meanwhile.
+    let count = listed.rows.len();
+    listed.rows.retain(|row| {
+        let inputs = row.content.iter().flat_map(|it| &it.input_topics);
+        routes::may_receive(row.topic.as_bytes(), inputs, |it| {
+            visitor.allows(Action::Read, it)
+        })
+    });
+    listed.total -= (count - listed.rows.len()) as u64;
     Ok(json!(clients::list::<_, RetainedMessage>(listed)))
 }
 

@@ -100,7 +100,7 @@ pub async fn answer(app: &App, visitor: &Visitor, query: TreeRequest) -> Result<
     let mut values = values.map_err(Refused::unavailable)?;
     let mut tree = Tree::default();
     while !values.is_done() && tree.topics.len() < TOPICS_MAX {
-        for (topic, place) in values.next_places().await.map_err(Refused::unavailable)? {
+        for (topic, place) in next_readable(&mut values, visitor).await? {
             tree.set(&topic, Some(Place::Logged(place)));
         }
     }
@@ -113,7 +113,8 @@ pub async fn answer(app: &App, visitor: &Visitor, query: TreeRequest) -> Result<
         let (topic, payload) = (&message.publish.topic, &message.publish.payload);
         let has_words = || words.are_in(topic) || words.find_field(topic, payload).is_some();
         if among.matches(topic) {
-            let is_shown = !payload.is_empty() && has_words();
+            let may_read = message.may_be_read(|it| visitor.allows(Action::Read, it));
+            let is_shown = !payload.is_empty() && may_read && has_words();
             tree.set(topic, is_shown.then(|| Place::Memory(message.clone())));
         }
     }
@@ -132,6 +133,23 @@ pub async fn answer(app: &App, visitor: &Visitor, query: TreeRequest) -> Result<
         "fields_cut": by_field.is_cut,
         "unstored": unstored_filters(&routes, visitor, &words),
     }))
+}
+
+/// The next topics with their places. Only its record shows whether a denial covers a rule's
+/// output, so the records are read for a visitor who has any.
+async fn next_readable(
+    values: &mut LastValues,
+    visitor: &Visitor,
+) -> Result<Vec<(Bytes, history::LastValue)>, Refused> {
+    let mut found = values.next_places().await.map_err(Refused::unavailable)?;
+    if !visitor.allows(Action::Read, Resource::Records(b"#")) {
+        let (places, visitor) = (found.iter().map(|it| it.1.clone()), visitor.clone());
+        let check = move |it: &Found<'_>| visitor.may_get(it.view).then_some(());
+        let checked = values.read(places.collect(), check).await;
+        let mut checked = checked.map_err(Refused::unavailable)?.into_iter();
+        found.retain(|_| checked.next().flatten().is_some());
+    }
+    Ok(found)
 }
 
 /// The filters of the routes whose messages may be missing from the tree, because they are only

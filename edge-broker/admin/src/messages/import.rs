@@ -14,8 +14,10 @@ use edge_site::state::{Writer, Written};
 use edge_site::{
     AckLevel, AppendRequest, Change, RecordBatch, Site, Topic, TopicPartition, is_internal,
 };
+use host::table::counted;
 use kafka_wire::{
-    BatchBuilder, CopyVerdict, are_valid_parts, key_and_value, partition_for_key, record_bytes,
+    BatchBuilder, ClientMarks, CopyVerdict, TopicRules, are_valid_parts, key_and_value,
+    partition_for_key, record_bytes,
 };
 use routes::raised_limit;
 use serde::{Deserialize, Serialize};
@@ -179,19 +181,26 @@ pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refuse
     })
 }
 
-/// Refuses history as long as a gateway of the site may publish it.
+/// Refuses history as long as a gateway of the site may publish it, or may go back to a version
+/// that does.
 async fn check_gateways(site: &Site) -> Result<(), Refused> {
-    if !site.knows_marks().await {
-        site.raise_level().await;
-    }
     if site.knows_marks().await {
         return Ok(());
     }
-    let text = "a gateway of this site may run a version before 0.9, which would publish the \
-                messages";
-    Err(Refused::conflict(text)
-        .fix("update all gateways, then import at the leader, or an hour later at any of them")
-        .fix("or let subscribers and devices get the messages: --publish"))
+    let refused = match site.marks_wait_ms().await {
+        Some(wait_ms) => {
+            let text = "for an hour after its update, this site can go back to a version before \
+                        0.9, which would publish the messages";
+            let wait = counted(wait_ms.div_ceil(60_000).max(1), "minute");
+            Refused::conflict(text).fix(format!("wait {wait}, and run this again"))
+        }
+        None => {
+            let text = "a gateway of this site may run a version before 0.9, which would publish \
+                        the messages";
+            Refused::conflict(text).fix("update and start all gateways, and import an hour later")
+        }
+    };
+    Err(refused.fix("or let subscribers and devices get the messages: --publish"))
 }
 
 fn refuse_internal(name: &str) -> Refused {
@@ -252,8 +261,11 @@ pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
     let (id, before, count, mut batches) = packed.await?;
     if site.knows_marks().await {
         // Whether they are published is up to `--publish`, also in another topic than their own.
-        let judged =
-            |(tp, batch): (_, RecordBatch)| (tp, batch.with_copy_verdict(CopyVerdict::Published));
+        let marks = ClientMarks {
+            verdict: CopyVerdict::Published,
+            rules: TopicRules::LastHeader,
+        };
+        let judged = |(tp, batch): (_, RecordBatch)| (tp, batch.with_marks(marks));
         batches = batches.into_iter().map(judged).collect();
     }
     if stored(site, id).await? != before {

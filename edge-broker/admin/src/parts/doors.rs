@@ -94,6 +94,8 @@ impl Part for Users {
         report
             .alarms
             .extend(alarms::of_accounts(&self.problems(), report.time_ms));
+        let locked_out = alarms::of_locked_out(&self.accounts.locked_out(), report.time_ms);
+        report.alarms.extend(locked_out);
         let mut throttled = self.accounts.throttled();
         while report.throttled_users.len() < THROTTLED_USERS_MAX
             && let Some(at) = (0..throttled.len()).max_by_key(|at| throttled[*at].1.throttled_ms)

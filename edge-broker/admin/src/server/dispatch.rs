@@ -40,6 +40,8 @@ pub async fn command(
         path::SET_USER => ok(&users::set(app, parse(&body)?).await?),
         path::PASSWORD => ok(&users::password(app, parse(&body)?).await?),
         path::REMOVE_USER => ok(&users::remove(app, parse(&body)?).await?),
+        path::LAST_REMOVAL => ok(&users::last_removal(app, &parse::<ByName>(&body)?.name).await?),
+        path::GUESTS => ok(&clients::guests(app).await),
         path::GROUPS => ok(&users::groups(app).await?),
         path::SET_GROUP => ok(&users::set_group(app, parse(&body)?).await?),
         path::REMOVE_GROUP => ok(&users::remove_group(app, parse(&body)?).await?),

@@ -19,7 +19,7 @@ use crate::App;
 use crate::api::{BODY_BYTES_MAX, Ticket, path};
 use crate::dashboard::{self, Visit};
 use crate::http::{Body, Peer, Refused, body, full, json, ok, parse, respond};
-use crate::status::public;
+use crate::status::{paths, public};
 
 /// The listener on which a request arrived.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +29,13 @@ pub enum Door {
     /// The TCP address, with the `generation` that the settings had when the connection was
     /// accepted.
     Http(Peer, u64),
+}
+
+impl Door {
+    /// Whether the request comes from this machine, which may see paths without a login.
+    fn is_local(self) -> bool {
+        !matches!(self, Door::Http(peer, _) if !peer.address.is_loopback())
+    }
 }
 
 /// The methods allowed on read-only paths.
@@ -111,7 +118,8 @@ async fn route_when_ready(
         (Some(app), name) => route(state, app, (door, name), request).await,
         (None, "/health") => Ok(probe_response(Ok(()))),
         (None, "/ready") => Ok(probe_response(Err(gate.why()))),
-        (None, path::STATUS) => Ok(json(StatusCode::OK, &gate.report())),
+        (None, path::STATUS) if door.is_local() => ok(&gate.report()),
+        (None, path::STATUS) => ok(&paths::hide(gate.report(), None)),
         (None, _) => Err(Refused::unavailable(gate.why()).fix("ask again in a moment")),
     }
 }
@@ -137,13 +145,22 @@ async fn route(
         check_read_method(request.method(), name)?;
     }
     let board = &state.dashboard;
+    let probe = |outcome: Result<(), String>| match outcome {
+        Err(why) if !door.is_local() => {
+            probe_response(Err(paths::hide_in_reason(why, &app.facts.data)))
+        }
+        outcome => probe_response(outcome),
+    };
     match (door, name) {
-        (_, "/health") => Ok(probe_response(health(app).await)),
-        (_, "/ready") => Ok(probe_response(app.ready(asks_caught_up(&request)).await)),
+        (_, "/health") => Ok(probe(health(app).await)),
+        (_, "/ready") => Ok(probe(app.ready(asks_caught_up(&request)).await)),
         (_, "/metrics") => Ok(metrics(app).await),
         (Door::Socket, path::STATUS) => ok(&board.explained(app.report().await)),
         (_, path::STATUS) => {
-            let report = public::report(app.report().await);
+            let mut report = public::report(app.report().await);
+            if !door.is_local() {
+                report = paths::hide(report, Some(&app.facts.data));
+            }
             if dashboard::has_secrets(app) {
                 ok(&dashboard::without_secrets(app, serde_json::json!(report)))
             } else {

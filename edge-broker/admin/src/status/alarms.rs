@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use alarm_codes::AlarmCode;
 use base::Expiry;
+use door::accounts::LockedOut;
 use edge_site::{Memory, Pressure};
 use host::table::counted;
 use host::units::{show_bytes, show_count, show_day, show_time};
@@ -84,6 +85,32 @@ pub fn of_accounts(problems: &[String], now_ms: i64) -> Option<Alarm> {
         "fix the file; it is reloaded automatically, and until then the previous users and rules \
          apply",
     ))
+}
+
+/// The alarm for programs on this machine that keep being refused for want of a login.
+pub fn of_locked_out(clients: &[LockedOut], now_ms: i64) -> Option<Alarm> {
+    clients.first()?;
+    let mut names = Vec::new();
+    for LockedOut { client_id, user } in clients {
+        let client = match client_id.as_str() {
+            "" => "one without an id".to_owned(),
+            id => format!("{id:?}"),
+        };
+        names.push(match user {
+            Some(user) => format!("{client} as the unknown user {user:?}"),
+            None => client,
+        });
+    }
+    let message = format!(
+        "a client on this machine keeps being refused, because it has no login: {}",
+        names.join(", ")
+    );
+    let mut fix = "give it one: edge-broker user add NAME".to_owned();
+    if clients.iter().any(|it| it.user.is_none()) {
+        fix += "; or set allow_anonymous = \"loopback\" in its listener and reload, but only if no \
+                proxy or tunnel connects there, because their clients count as local";
+    }
+    Some(Alarm::new(AlarmCode::AccountsRefused, now_ms, message, fix))
 }
 
 /// How long the alarm stays raised after something was refused for lack of memory.

@@ -9,7 +9,7 @@ use alarm_codes::AlarmCode;
 use super::uplink_alarms::SIGNED_LOGIN;
 use super::verdict::verdict;
 use crate::api::LEFT_OUT;
-use crate::report::{Degree, Report};
+use crate::report::{Alarm, Degree, Report};
 
 const ASK_FOR_CAUSE: &str = "for the cause and the remedy, log in or run: edge-broker status";
 const ASK_FOR_NOTES: &str = "to read the notes on this uplink, log in or run: edge-broker status";
@@ -18,11 +18,7 @@ const ASK_FOR_NOTES: &str = "to read the notes on this uplink, log in or run: ed
 pub fn report(mut report: Report) -> Report {
     for alarm in &mut report.alarms {
         if let Some(meaning) = replacement(&alarm.code, &alarm.message) {
-            alarm.message = match alarm.about.as_str() {
-                "" => meaning,
-                about => format!("{about}: {meaning}"),
-            };
-            alarm.fix = ASK_FOR_CAUSE.to_owned();
+            conceal(alarm, meaning);
         }
     }
     let leave_out = |text: &mut Option<String>| *text = text.take().map(|_| LEFT_OUT.to_owned());
@@ -40,19 +36,42 @@ pub fn report(mut report: Report) -> Report {
     if let Some(letters) = &mut report.letters {
         leave_out(&mut letters.newest);
     }
-    // The verdict repeats alarms and reasons.
-    report.verdict.text = verdict(&report, report.verdict.degree != Degree::NotStoring).text;
+    renew_verdict(&mut report);
     report
+}
+
+/// Replaces an alarm's cause and remedy.
+pub(super) fn conceal(alarm: &mut Alarm, meaning: String) {
+    alarm.message = match alarm.about.as_str() {
+        "" => meaning,
+        about => format!("{about}: {meaning}"),
+    };
+    alarm.fix = ASK_FOR_CAUSE.to_owned();
+}
+
+/// Words the verdict anew, because it repeats alarms and reasons.
+pub(super) fn renew_verdict(report: &mut Report) {
+    report.verdict.text = verdict(report, report.verdict.degree != Degree::NotStoring).text;
+}
+
+/// What the manual says about an alarm's code.
+pub(super) fn meaning(code: &str) -> String {
+    match AlarmCode::parse(code) {
+        Some(known) => as_phrase(known.texts()[0]),
+        None => format!("the alarm {code} is raised"),
+    }
 }
 
 /// The text to show in place of an alarm's message, or `None` if the gateway words such an alarm
 /// all by itself.
 pub fn replacement(code: &str, message: &str) -> Option<String> {
     let Some(known) = AlarmCode::parse(code) else {
-        return Some(format!("the alarm {code} is raised"));
+        return Some(meaning(code));
     };
     let is_own = match known {
         AlarmCode::SiteReferee => false,
+        // It names clients.
+        AlarmCode::AccountsRefused => false,
         // It may stand for a refused login.
         AlarmCode::ClockUnsynced => !message.starts_with(SIGNED_LOGIN),
         AlarmCode::CentralPerhapsTwice
@@ -66,8 +85,7 @@ pub fn replacement(code: &str, message: &str) -> Option<String> {
         | AlarmCode::UplinkStopped => true,
         _ => LOCAL_PARTS.split(' ').any(|part| code.starts_with(part)),
     };
-    let [meaning, ..] = known.texts();
-    (!is_own).then(|| as_phrase(meaning))
+    (!is_own).then(|| meaning(code))
 }
 
 /// The parts of a gateway whose alarms quote no other program.
@@ -89,7 +107,7 @@ fn as_phrase(sentence: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::{Alarm, Letters, Topic, Uplink, UplinkTopic};
+    use crate::report::{Letters, Topic, Uplink, UplinkTopic};
 
     #[test]
     fn no_text_of_an_uplink_is_left() {

@@ -98,6 +98,8 @@ fn can_publish_text(report: &Report) -> &'static str {
         "Devices can still publish, except at the port that the alarm device.port names"
     } else if is_raised(AlarmCode::DeviceLine) {
         "Devices can still publish, except on the line that the alarm device.line names"
+    } else if is_raised(AlarmCode::AccountsRefused) {
+        "Devices with a login can still publish"
     } else {
         "Devices can still publish"
     }

@@ -109,7 +109,8 @@ impl Commands {
     pub(super) async fn next_retained(&self, name: &str) -> Option<Retained> {
         loop {
             let (topic, is_unsure) = lock(&self.retained).get(name)?.first()?;
-            let payload = self.broker.retained_payload(&topic).await;
+            let message = self.broker.retained_message(&topic).await;
+            let payload = message.map(|it| it.publish.payload.to_vec());
             // An empty message tells the device that the topic is cleared.
             if let Some(payload) = payload.or(is_unsure.then(Vec::new)) {
                 self.catch_up().await;

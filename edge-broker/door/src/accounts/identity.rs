@@ -29,7 +29,7 @@ impl Identity {
             (_, None) => (CLAIMED, origin.claimed.as_deref()),
             (Proof::Password(_), user) if origin.is_from_realm_file => (FILE, user),
             (Proof::Password(_), user) => (PASSWORD, user),
-            (Proof::Certificate | Proof::Nothing, user) => (CERTIFICATE, user),
+            (Proof::Certificate(_) | Proof::Nothing, user) => (CERTIFICATE, user),
         };
         let login = name.map(|name| [kind, name].concat()).unwrap_or_default();
         match origin.realm == Realm::default() {

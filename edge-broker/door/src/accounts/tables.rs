@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Identity, Why};
+use super::{Identity, Removal, Why};
 use crate::mosquitto::AccessFile;
 use crate::passwords::Stored;
 use crate::quota::{Holder, Quota};
@@ -125,6 +125,8 @@ pub struct Files {
 pub struct Tables {
     /// Users by name.
     pub users: Arc<BTreeMap<String, Arc<User>>>,
+    /// The last removal of each name, which stays when the name is added again.
+    pub removals: Arc<BTreeMap<String, Arc<Removal>>>,
     /// Groups by name.
     pub groups: Arc<BTreeMap<String, Arc<Group>>>,
     /// Quotas by [`Holder::key`].
@@ -199,9 +201,17 @@ impl Tables {
     /// has given the group `anonymous` no rights. A removed user counts, because a removal must not
     /// let anybody in.
     pub(super) fn needs_logins(&self) -> bool {
+        self.has_logins() && !self.has_anonymous_rights()
+    }
+
+    /// Whether the next user makes logins necessary.
+    pub fn is_open_until_a_user(&self) -> bool {
+        !self.has_logins() && !self.has_anonymous_rights()
+    }
+
+    fn has_anonymous_rights(&self) -> bool {
         let anonymous = self.groups.get(ANONYMOUS).map(|group| &group.rules);
-        let has_no_rights = |it: &Rules| it.publish.is_empty() && it.subscribe.is_empty();
-        self.has_logins() && anonymous.is_none_or(has_no_rights)
+        anonymous.is_some_and(|it| !it.publish.is_empty() || !it.subscribe.is_empty())
     }
 
     /// Whether there is a user or a password file.
@@ -255,6 +265,11 @@ impl Tables {
     /// Whether a user of this name was removed.
     pub(super) fn is_removed(&self, name: &str) -> bool {
         self.users.get(name).is_some_and(|user| user.is_tombstone())
+    }
+
+    /// The last removal of a user of this name.
+    pub(super) fn removal_of(&self, name: &str) -> Option<Removal> {
+        self.removals.get(name).map(|removal| **removal)
     }
 
     /// Whether the rights of any client may be restricted.

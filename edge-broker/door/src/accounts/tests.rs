@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::*;
+use crate::certified::Maker;
 use crate::mosquitto::AccessFile;
 use crate::rights::Rules;
 
@@ -106,8 +107,12 @@ fn a_name_counts_once_there_are_users() {
 #[test]
 fn a_certificate_is_the_user() {
     let accounts = with("anna", drawn(PASSWORD));
+    let certified = Certified {
+        name: "press-7".into(),
+        maker: Maker::Other,
+    };
     let by_certificate = Login {
-        certificate: Some("press-7"),
+        certificate: Some(&certified),
         ..by("anna", "wrong")
     };
     let rights = login(&accounts, by_certificate).unwrap();
@@ -368,4 +373,28 @@ fn a_name_with_a_slash_fits_only_a_pattern_and_only_by_the_key() {
     assert_eq!(may(), [false; 3]);
     accounts.update(|tables| tables.slashes_in_names = true);
     assert_eq!(may(), [true, true, false]);
+}
+
+#[test]
+fn a_removal_ends_the_older_certificates_of_the_command_also_for_a_connected_client() {
+    let accounts = with("press", User::default());
+    let log_in = |maker| {
+        let name = "press".into();
+        let certificate = Some(&Certified { name, maker });
+        let with_certificate = Login {
+            certificate,
+            ..NOBODY
+        };
+        smol::block_on(accounts.login(with_certificate)).map_err(|denied| denied.why)
+    };
+    let connected = log_in(Maker::Command(None)).unwrap();
+    let [earlier, last] = [Removal::UNMARKED, Removal { mark: 7 }];
+    let removals = [("press".to_owned(), Arc::new(last))];
+    accounts.update(|tables| tables.removals = Arc::new(removals.into()));
+    assert!(accounts.renew(&connected).is_none());
+    for before in [None, Some(earlier)] {
+        let refusal = log_in(Maker::Command(before)).err();
+        assert_eq!(refusal, Some(Why::OldCertificate));
+    }
+    assert!(log_in(Maker::Command(Some(last))).is_ok() && log_in(Maker::Other).is_ok());
 }

@@ -3,13 +3,13 @@
 
 use base::percent_encode;
 use data_encoding::BASE64URL_NOPAD;
-use edge_site::LogPosition;
 use host::nearest::nearest;
 use host::units::{parse_duration_ms, show_time};
 use payload::Pointer;
 
-/// The number of rows in an answer, unless the question has a `limit`.
-const ROWS: u64 = 100_000;
+use super::subject::Subject;
+use crate::bookmark::Bookmark;
+
 /// The period, unless the question has a `since`.
 const SINCE_MS: i64 = 3_600_000;
 
@@ -21,32 +21,7 @@ const TIME: &str = "an age with its unit such as 1h, milliseconds (not seconds) 
                     time such as 2026-11-21T09:12, which is UTC unless it has a zone; in a URL, \
                     write + as %2B";
 
-/// What is asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Subject {
-    /// The messages of a period.
-    History,
-    /// The last message of each topic.
-    Last,
-}
-
 impl Subject {
-    /// The levels before a topic in the name of the right that is needed for it.
-    pub fn prefix(self) -> &'static str {
-        match self {
-            Subject::History => "$history/+/",
-            Subject::Last => "$last/",
-        }
-    }
-
-    /// The beginning of the path in a URL.
-    pub fn path(self) -> &'static str {
-        match self {
-            Subject::History => "/history/",
-            Subject::Last => "/last/",
-        }
-    }
-
     fn names(self) -> &'static [&'static str] {
         match self {
             Subject::History => &[
@@ -81,8 +56,7 @@ impl Format {
 
 /// Where the answer after a cut one begins.
 pub(super) enum Continuation {
-    From(LogPosition),
-    Since(i64),
+    From { since_ms: i64, bookmark: Bookmark },
     After(Vec<u8>),
 }
 
@@ -97,8 +71,10 @@ pub struct Question {
     pub(super) field: Option<Pointer>,
     pub(super) every_ms: Option<i64>,
     pub(super) format: Format,
-    pub(super) limit: u64,
-    pub(super) from: Option<LogPosition>,
+    pub(super) limit: Option<u64>,
+    /// Whether it comes from a URL, and not from a command.
+    pub(super) is_url: bool,
+    pub(super) from: Option<Bookmark>,
     pub(super) after: String,
     /// The parameters that a continuation repeats as they are.
     repeated: Vec<(String, String)>,
@@ -137,7 +113,8 @@ impl Question {
             field: None,
             every_ms: None,
             format: Format::Lines,
-            limit: u64::MAX,
+            limit: None,
+            is_url: false,
             from: None,
             after: String::new(),
             repeated: Vec::new(),
@@ -156,7 +133,7 @@ impl Question {
             subject,
             since_ms: now_ms - SINCE_MS,
             format: Format::Json,
-            limit: ROWS,
+            is_url: true,
             ..Question::for_all_last_values(filter.to_owned())
         };
         for (name, value) in parameters {
@@ -201,12 +178,12 @@ impl Question {
             }
             "limit" => {
                 let rows = value.parse().ok().filter(|rows| *rows > 0);
-                self.limit = rows.ok_or("a number of rows from 1 on")?;
+                self.limit = Some(rows.ok_or("a number of rows from 1 on")?);
             }
             "from" => {
                 let bytes = BASE64URL_NOPAD.decode(value.as_bytes()).unwrap_or_default();
-                let position = postcard::from_bytes(&bytes).ok();
-                self.from = Some(position.ok_or("what the end of a cut answer gives")?);
+                let bookmark = postcard::from_bytes(&bytes).ok();
+                self.from = Some(bookmark.ok_or("what the end of a cut answer gives")?);
             }
             _ => self.after = value.to_owned(),
         }
@@ -234,12 +211,11 @@ impl Question {
     /// The path and the query that ask for the rest.
     pub(super) fn continued(&self, cut: &Continuation) -> String {
         let mut parameters = match cut {
-            Continuation::From(position) => {
-                let bytes = postcard::to_vec(position).unwrap_or_default();
-                let (since, from) = (write_time(self.since_ms), BASE64URL_NOPAD.encode(&bytes));
+            Continuation::From { since_ms, bookmark } => {
+                let bytes = postcard::to_vec(bookmark).unwrap_or_default();
+                let (since, from) = (write_time(*since_ms), BASE64URL_NOPAD.encode(&bytes));
                 vec![format!("since={since}&from={from}")]
             }
-            Continuation::Since(ms) => vec![format!("since={}", write_time(*ms))],
             Continuation::After(topic) => vec![format!("after={}", percent_encode(topic))],
         };
         parameters.extend(self.until_ms.map(|ms| format!("until={}", write_time(ms))));

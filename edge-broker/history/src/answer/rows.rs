@@ -4,6 +4,7 @@
 
 use std::io::Write;
 
+use base::{Syntax, escape, escape_as};
 use data_encoding::HEXLOWER;
 use host::cells::{escape_formula, printable, quoted};
 use host::units::show_time;
@@ -141,7 +142,8 @@ impl Rows {
                 fields,
             });
         }
-        let (out, topic) = (&mut self.out, escape_formula(topic));
+        let topic = printable(topic.as_bytes()).map_or_else(|| escape(topic), Into::into);
+        let (out, topic) = (&mut self.out, escape_formula(&topic));
         // Writing to a vector cannot fail.
         let _ = write!(out, "{time},{},", quoted(&topic));
         let _ = match fields {
@@ -178,7 +180,9 @@ impl Rows {
             self.out.extend_from_slice(separator);
         }
         self.has_element = true;
-        let _ = serde_json::to_writer(&mut self.out, element);
+        let json = serde_json::to_string(element).unwrap_or_default();
+        self.out
+            .extend_from_slice(escape_as(&json, Syntax::Json).as_bytes());
         if self.format == Format::Lines {
             self.out.push(b'\n');
         }

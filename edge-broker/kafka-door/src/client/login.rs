@@ -84,7 +84,7 @@ impl Client {
             ));
         }
         let login = Login {
-            certificate: self.certificate.as_deref(),
+            certificate: self.certificate.as_ref(),
             ..self.login()
         };
         let access = Access::log_in(&self.door.accounts, login).await;

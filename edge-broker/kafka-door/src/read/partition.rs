@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use edge_site::{Aborted, Marks, TopicPartition};
 use kafka_wire::protocol::{AbortedTransaction, ErrorCode, PartitionData};
-use kafka_wire::{Compression, CopyVerdict, DECOMPRESSED_BYTES_MAX, RecordBatch};
+use kafka_wire::{ClientMarks, Compression, DECOMPRESSED_BYTES_MAX, RecordBatch};
 use sinks::archive::{Fetched, Reader, is_jump};
 
 use crate::Door;
@@ -90,7 +90,7 @@ impl Served {
     fn add(&mut self, stored: RecordBatch, (bytes_max, may_exceed): Limit) -> bool {
         let stored_bytes = stored.bytes().len();
         let batch = match stored.is_of_client() {
-            true => stored.with_copy_verdict(CopyVerdict::Open),
+            true => stored.with_marks(ClientMarks::default()),
             // A damaged batch is served as it is, and the consumer reports it.
             false => stored
                 .uncompressed(DECOMPRESSED_BYTES_MAX)

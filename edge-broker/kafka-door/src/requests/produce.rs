@@ -24,14 +24,14 @@ use kafka_wire::protocol::{
     response_frame,
 };
 use kafka_wire::{
-    BatchHeader, BatchRules, Compression, CopyVerdict, InvalidBatch, RecordBatch, RecordView,
+    BatchHeader, BatchRules, ClientMarks, Compression, InvalidBatch, RecordBatch, RecordView,
 };
 use routes::CopyKind;
 
 pub(super) use self::stream::serve_streamed;
 use super::{Answer, Api, Client, Closed};
 use crate::client::rights::{Action, Resource, partition};
-use crate::copies::{FORWARDER_CLIENT_ID, REFUSAL_REMEDY};
+use crate::copies::{CopySigns, FORWARDER_CLIENT_ID, REFUSAL_REMEDY};
 use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
 
@@ -82,6 +82,8 @@ struct Sent {
     /// Set if the batch must reach a second gateway before it is acknowledged.
     goal: Option<Goal>,
     log_append_time_ms: i64,
+    /// The number of its copies that the ledger counts once it is stored.
+    withheld: u64,
 }
 
 /// The topics of a request, each with the index and the submission result of its partitions.
@@ -248,12 +250,15 @@ async fn send(
         smol::future::yield_now().await;
     }
     let bytes = batch.bytes().len() as u64;
-    let checked = checked(client, topic, batch);
+    let config = client.door.config.get();
+    let marks = client.door.copies.marks(site, &config, &client.id).await;
+    let checked = checked(client, topic, batch, marks);
     // The record count in a batch's header is not trusted until the records have been validated.
     let messages = checked.as_ref().map_or(0, |it| it.0.record_count().into());
     client.charge(Flow::Publish, Cost { messages, bytes });
     let (batch, log_append_time_ms, copies) = checked?;
-    let batch = batch.with_copy_verdict(judge_copies(client, topic, copies).await);
+    log_copies(client, topic, &copies);
+    let batch = batch.with_marks(copies.marks());
     let needs_replica = request.acks == ALL_ACKS && topic.config.min_insync_replicas() > 1;
     let mut goal = (needs_replica && site.members().list.len() > 1).then(|| site.goal());
     goal.iter_mut()
@@ -273,33 +278,24 @@ async fn send(
         ticket: site.append(append).await?,
         goal,
         log_append_time_ms,
+        withheld: copies.withheld,
     })
 }
 
-/// What the records of a batch show of being copies of MQTT messages.
-#[derive(Clone, Copy)]
-enum CopySigns {
-    /// No record has the headers of a copy.
-    None,
-    /// The first record with such headers is a copy of this kind, or is in its own topic.
-    First(Option<CopyKind>),
-}
-
-/// Decides whether the copies in a batch are published, and logs that.
-async fn judge_copies(client: &Client, topic: &Topic, signs: CopySigns) -> CopyVerdict {
-    let CopySigns::First(kind) = signs else {
-        return CopyVerdict::Open;
+/// Logs whether the copies in a batch are published.
+fn log_copies(client: &Client, topic: &Topic, signs: &CopySigns) {
+    let Some(kind) = signs.kind else {
+        return;
     };
     let (door, config) = (&client.door, client.door.config.get());
-    let verdict = door.copies.verdict(&door.site, &config, &client.id).await;
+    let verdict = signs.marks().verdict;
     let is_forwarded = client.id == FORWARDER_CLIENT_ID
-        && kind == Some(CopyKind::Plain)
+        && kind == CopyKind::Plain
         && !config.routes.withholds_kind(CopyKind::Plain, verdict);
-    if let Some(kind) = kind.filter(|_| !is_forwarded) {
+    if !is_forwarded {
         door.copies
             .note(&door.site, &config.routes, client, topic, (kind, verdict));
     }
-    verdict
 }
 
 fn parse(topic: &Topic, bytes: Bytes) -> Result<RecordBatch, ApiError> {
@@ -337,6 +333,7 @@ fn checked(
     client: &Client,
     topic: &Topic,
     batch: RecordBatch,
+    marks: ClientMarks,
 ) -> Result<(RecordBatch, i64, CopySigns), ApiError> {
     let (config, now_ms) = (&topic.config, wall_ms());
     let (uses_append_time, (before_ms, after_ms)) =
@@ -349,7 +346,7 @@ fn checked(
             false => now_ms.saturating_sub(before_ms)..=now_ms.saturating_add(after_ms),
         },
     };
-    let (max_timestamp_ms, copies) = validate(client, topic, &batch, &rules)?;
+    let (max_timestamp_ms, copies) = validate(client, topic, &batch, &rules, marks)?;
     Ok(match uses_append_time {
         true => (batch.with_log_append_time(now_ms), now_ms, copies),
         false => (batch.with_max_timestamp(max_timestamp_ms), -1, copies),
@@ -366,21 +363,20 @@ fn validate(
     topic: &Topic,
     batch: &RecordBatch,
     rules: &BatchRules,
+    marks: ClientMarks,
 ) -> Result<(i64, CopySigns), ApiError> {
     let is_limited = |access: &&Access| {
         access.has_reserved_topics() || !access.allows(Action::Write, rights::Resource::Everything)
     };
     let limited = client.access.as_ref().filter(is_limited);
     let config = client.door.config.get();
-    let limited = limited.map(|access| (access, config.routes.mqtt_topics(&topic.name)));
+    let limited =
+        limited.map(|access| (access, config.routes.mqtt_topics(&topic.name, marks.rules)));
     let (compacts, mut denied) = (topic.config.cleanup_policy.compacts(), None);
     let (mut index, mut reserved) = (0, Vec::new());
-    let mut copies = CopySigns::None;
+    let mut copies = CopySigns::new(marks);
     let validated = batch.validate(rules, |record: &RecordView<'_>| {
-        // Routing every record would slow down a gateway that is central, only for a log line.
-        if matches!(copies, CopySigns::None) && CopyKind::by_headers(record).is_some() {
-            copies = CopySigns::First(config.routes.copy_kind(&topic.name, record));
-        }
+        copies.inspect(&config.routes, &topic.name, record);
         if let (Some((access, topics)), None) = (&limited, &denied) {
             denied = topics.denied(record, compacts, |what| access.allows(Action::Write, what));
             let is_reserved = denied.take_if(|name| access.is_reserved(name)).is_some();
@@ -403,11 +399,9 @@ fn validate(
     if let Some(name) = denied {
         let what = "a header or a key names an MQTT topic that the client may not publish to";
         let name = format!("{:.200}", String::from_utf8_lossy(&name));
-        match copies {
-            CopySigns::First(Some(_)) => {
-                client.log_refusal(what, format_args!("{name}; {REFUSAL_REMEDY}"))
-            }
-            _ => client.log_refusal(what, &name),
+        match copies.kind {
+            Some(_) => client.log_refusal(what, format_args!("{name}; {REFUSAL_REMEDY}")),
+            None => client.log_refusal(what, &name),
         }
         let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         return Err(ApiError::new(code, format_args!("{what}: {name}")));
@@ -436,6 +430,7 @@ async fn await_commit(
 ) -> Result<PartitionProduceResponse, ApiError> {
     let sent = sent?;
     let mut appended = sent.ticket.await?;
+    site.count_dropped(LossCause::WithheldCopy, Some(sent.tp.topic), sent.withheld);
     if let Some(goal) = sent.goal {
         appended = site.reach(goal, appended).await?;
     }

@@ -149,7 +149,7 @@ fn untrusted<'r>(
 ) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
     headers.retain(|(name, _)| *name != READ_BY);
-    headers.insert(0, (ORIGIN, Some(origin_of_backfill(batch.copy_verdict()))));
+    headers.insert(0, (ORIGIN, Some(origin_of_backfill(batch.marks()))));
     headers
 }
 

@@ -21,6 +21,7 @@ use crate::publish::{send_will, without_disk};
 use crate::retained::{Retained, refuse_together};
 use crate::session::clients::Registered;
 use crate::session::{EndedFilters, Undelivered};
+use crate::subscription::ending::Ending;
 use crate::subscription::mailbox::Mailbox;
 
 /// The work that remains after a connection has ended.
@@ -126,7 +127,7 @@ impl<S> Connection<S> {
             ended: self.ended.take().map(|it| *it).into_iter().collect(),
         });
         let postponed = PendingAck::SubAck(0, Vec::new(), self.protocol.take_postponed());
-        persistent.settle(&self.hub, postponed, true);
+        persistent.settle_all(&self.hub, [postponed], true);
         Some(persistent)
     }
 
@@ -230,14 +231,12 @@ impl Cleanup {
             let marks = in_flight.sent.marks.clone();
             let outcome = persistent.outcome_of(&self.hub, in_flight, until).await;
             persistent.settle_marks(marks, &outcome);
-            for (_, pending) in pending_acks {
-                persistent.settle(&self.hub, pending, outcome.is_ok());
-            }
+            let pending = pending_acks.into_iter().map(|(_, pending)| pending);
+            persistent.settle_all(&self.hub, pending, outcome.is_ok());
         }
         // The remaining acknowledgements belong to abandoned appends.
-        for (_, pending) in std::mem::take(&mut persistent.pending_acks) {
-            persistent.settle(&self.hub, pending, false);
-        }
+        let abandoned = std::mem::take(&mut persistent.pending_acks).into_iter();
+        persistent.settle_all(&self.hub, abandoned.map(|(_, pending)| pending), false);
         persistent
             .session
             .marks
@@ -275,12 +274,29 @@ impl PersistentSession {
         }
     }
 
-    /// Applies or rolls back an unacknowledged session change, depending on whether the log stored
-    /// it.
-    fn settle(&mut self, hub: &Hub, pending: PendingAck, is_stored: bool) {
+    /// Applies or rolls back the unacknowledged session changes of an append, depending on whether
+    /// the log stored them.
+    fn settle_all(
+        &mut self,
+        hub: &Hub,
+        all: impl IntoIterator<Item = PendingAck>,
+        is_stored: bool,
+    ) {
+        let mut ending = Ending::default();
+        for pending in all {
+            self.settle(hub, pending, is_stored, &mut ending);
+        }
+        if !ending.is_empty() {
+            let ended = EndedFilters::remove(&hub.subscriptions, &self.mailbox, &ending.take());
+            self.ended.push(ended);
+        }
+    }
+
+    fn settle(&mut self, hub: &Hub, pending: PendingAck, is_stored: bool, ending: &mut Ending) {
         let (session, mailbox) = (&mut self.session, &self.mailbox);
         match pending {
             PendingAck::SubAck(_, _, granted) if is_stored => {
+                ending.handle_subscribed(&granted);
                 for one in granted {
                     // It begins now, like a subscription that is acknowledged.
                     let since = match one.is_shared() {
@@ -300,9 +316,8 @@ impl PersistentSession {
                 }
             }
             PendingAck::UnsubAck(_, _, removed) if is_stored => {
-                let ended = EndedFilters::remove(&hub.subscriptions, mailbox, &removed);
-                self.ended.push(ended);
                 hub.sessions.leave_groups(mailbox.id, removed.iter());
+                ending.handle_unsubscribed(removed);
             }
             PendingAck::UnsubAck(_, _, removed) => {
                 for filter in &removed {

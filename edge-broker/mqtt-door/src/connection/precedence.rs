@@ -81,7 +81,8 @@ impl<S: Transport> Connection<S> {
         let own = &subscription.filter.filter;
         let mut filters = self.protocol.session().filters();
         let overlaps = |other: &Bytes| other != own && filters_overlap(other, own);
-        !subscription.is_new || self.ended.is_some() || filters.any(overlaps)
+        let has_ended = self.ended.is_some() || !self.ending.is_empty();
+        !subscription.is_new || has_ended || filters.any(overlaps)
     }
 
     /// Whether the session has yet to get messages from the spool's proposals up to `last`.

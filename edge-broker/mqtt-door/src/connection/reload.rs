@@ -87,6 +87,9 @@ impl<S: Transport> Connection<S> {
 
     /// Applies new rights, and rejoins the shared subscriptions, which have copies of the old ones.
     fn apply_access(&mut self, access: Access) {
+        if let Some(registered) = &self.registered {
+            self.hub.clients.set_guest(registered, access.is_guest());
+        }
         self.protocol.set_access(access);
         for subscription in &self.protocol.session().shared {
             shared::join(&self.hub, &self.mailbox, subscription, &self.protocol);

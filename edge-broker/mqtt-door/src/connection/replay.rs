@@ -5,23 +5,25 @@
 //! ```
 //! The next chunk is read when the last one has gone into the transmit buffer, so the socket sets
 //! the pace and nothing is dropped. It uses no mailbox, and the session stores no position.
+//! A reader that gets no place, as that of a returning session may, begins once one is free.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use base::background;
+use base::background::{self, BoxFuture};
 use bytes::Bytes;
 use door::rights::is_history_name;
-use edge_site::{Held, LogPosition};
+use edge_site::LogPosition;
 use history::{Chunk, Feed, Found, Replay, Stopping};
 use smol::Task;
 
 use super::{Connection, Transport};
-use crate::codec::packet::{QoS, Version};
-use crate::hub::{Hub, REPLAYS_MAX};
+use crate::codec::packet::{QoS, Subscribe, Version};
+use crate::hub::Hub;
 use crate::message::{Delivery, ENTRY_BYTES, Message, MqttRecord};
+use crate::places::{Claim, Holder};
 use crate::protocol::Subscription;
 
 /// The user property with a message's time, in milliseconds since 1970.
@@ -45,7 +47,7 @@ struct Reader {
     is_resumed: bool,
     state: State,
     /// Its place among the gateway's readers.
-    _place: Held,
+    claim: Claim,
 }
 
 struct Replayed {
@@ -56,6 +58,8 @@ struct Replayed {
 }
 
 enum State {
+    /// It has no place yet for its first read.
+    Waiting(BoxFuture<'static, Read>),
     Reading(Task<Read>),
     Sending {
         feed: Box<Feed>,
@@ -70,7 +74,7 @@ impl Replays {
     pub(super) fn held_bytes(&self) -> usize {
         let bytes = |reader: &Reader| match &reader.state {
             State::Sending { bytes, .. } => FEED_BYTES + bytes,
-            State::Reading(_) | State::Stopped => FEED_BYTES,
+            State::Waiting(_) | State::Reading(_) | State::Stopped => FEED_BYTES,
         };
         self.0.iter().map(bytes).sum()
     }
@@ -94,20 +98,28 @@ async fn read(mut feed: Box<Feed>) -> Read {
 }
 
 impl Reader {
-    fn open(hub: &Hub, subscription: &Subscription, is_resumed: bool) -> Option<Reader> {
+    fn open(
+        hub: &Hub,
+        subscription: &Subscription,
+        is_resumed: bool,
+        claim: Claim,
+    ) -> Option<Reader> {
         let replay = Replay::parse(&subscription.filter.filter, base::wall_ms()).ok()?;
         let (history, prefix) = (hub.history.clone(), replay.prefix.clone());
         let wants_stored = subscription.wants_earlier();
         let first =
             async move { read(Box::new(Feed::open(&history, &replay, wants_stored).await?)).await };
-        let mut place = Held::of(&hub.replays);
-        place.set(1);
+        let state = if claim.has_place() {
+            State::Reading(background::spawn(first))
+        } else {
+            State::Waiting(Box::pin(first))
+        };
         Some(Reader {
             subscription: subscription.clone(),
             prefix,
             is_resumed,
-            state: State::Reading(background::spawn(first)),
-            _place: place,
+            state,
+            claim,
         })
     }
 
@@ -115,6 +127,7 @@ impl Reader {
     fn poll_next(&mut self, cx: &mut Context) -> Option<(Replayed, bool)> {
         loop {
             match &mut self.state {
+                State::Waiting(_) if self.claim.poll_place(cx).is_pending() => return None,
                 State::Reading(task) => {
                     let Poll::Ready(outcome) = Pin::new(task).poll(cx) else {
                         return None;
@@ -124,12 +137,13 @@ impl Reader {
                 State::Sending {
                     messages, is_live, ..
                 } if !messages.is_empty() => return Some((messages.pop_front()?, *is_live)),
-                State::Sending { .. } => {
-                    if let State::Sending { feed, .. } =
-                        std::mem::replace(&mut self.state, State::Stopped)
-                    {
-                        self.state = State::Reading(background::spawn(read(feed)));
-                    }
+                State::Waiting(_) | State::Sending { .. } => {
+                    let task = match std::mem::replace(&mut self.state, State::Stopped) {
+                        State::Waiting(first) => background::spawn(first),
+                        State::Sending { feed, .. } => background::spawn(read(feed)),
+                        State::Reading(_) | State::Stopped => return None,
+                    };
+                    self.state = State::Reading(task);
                 }
                 State::Stopped => return None,
             }
@@ -166,9 +180,32 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    pub(super) fn count_free_replays(&mut self) {
-        let free = REPLAYS_MAX.saturating_sub(self.hub.replays.bytes());
-        self.protocol.set_free_replays(free);
+    fn holder(&self) -> Holder {
+        let access = self.protocol.session().access.as_ref();
+        Holder::of(access, self.protocol.client_id())
+    }
+
+    /// Tells the protocol how many of a packet's filters may get a reader.
+    pub(super) fn count_free_replays(&mut self, subscribe: &Subscribe) {
+        if !subscribe
+            .filters
+            .iter()
+            .any(|it| is_history_name(&it.filter))
+        {
+            return;
+        }
+        let readers = || self.replays.iter().flat_map(|it| &it.0);
+        // A filter that was granted claims its place only once the log has it.
+        let filters = self.protocol.session().filters();
+        let granted = filters.filter(|it| is_history_name(it)).count();
+        let unclaimed = granted.saturating_sub(readers().count());
+        let free = self.hub.replays.free_for(&self.holder());
+        let waiting = readers().filter(|it| !it.claim.has_place());
+        let waiting = waiting
+            .map(|it| it.subscription.filter.filter.clone())
+            .collect();
+        self.protocol
+            .set_free_replays(free.saturating_sub(unclaimed), waiting);
     }
 
     /// Handles a SUBSCRIBE. One that the client repeats begins again, unless Retain Handling says
@@ -188,19 +225,23 @@ impl<S: Transport> Connection<S> {
     }
 
     fn begin_replay(&mut self, subscription: &Subscription, is_resumed: bool) {
-        self.end_replays(std::slice::from_ref(&subscription.filter.filter));
-        // Sessions that return were granted their filters before, so they get some more places.
-        if self.hub.replays.bytes() >= 2 * REPLAYS_MAX {
-            if self.should_log("replays") {
-                log::warn!(
-                    "client {} gets no history or last values, because the gateway has {} such \
-                     subscriptions already; use fewer, with wildcards",
-                    self.name(),
-                    2 * REPLAYS_MAX
-                );
-            }
-        } else if let Some(reader) = Reader::open(&self.hub, subscription, is_resumed) {
-            self.replays.get_or_insert_default().0.push_back(reader);
+        let (holder, filter) = (self.holder(), &subscription.filter.filter);
+        let readers = &mut self.replays.get_or_insert_default().0;
+        let at = readers
+            .iter()
+            .position(|it| it.subscription.filter.filter == filter);
+        let claim = match at.and_then(|at| readers.remove(at)) {
+            Some(earlier) => earlier.claim,
+            None => self.hub.replays.claim(holder),
+        };
+        let has_place = claim.has_place();
+        readers.extend(Reader::open(&self.hub, subscription, is_resumed, claim));
+        if !has_place && self.should_log("replays") {
+            log::warn!(
+                "client {} gets no history or last values until a place is free, because its user \
+                 has its share of such subscriptions already; use fewer, with wildcards",
+                self.name()
+            );
         }
     }
 

@@ -18,13 +18,24 @@ use crate::session::EndedFilters;
 const ENDED_FILTERS_MAX: usize = 256;
 
 impl<S: Transport> Connection<S> {
-    /// Removes subscriptions whose end has been acknowledged to the client.
-    pub(super) fn end_subscriptions(&mut self, filters: &[Bytes]) {
-        let (hub, id) = (self.hub.clone(), self.mailbox.id);
-        let mut ended = EndedFilters::remove(&hub.subscriptions, &self.mailbox, filters);
-        hub.sessions.leave_groups(id, filters.iter());
+    /// Handles filters whose end has been acknowledged to the client. Their subscriptions stay
+    /// until `end_subscriptions`.
+    pub(super) fn give_up_filters(&mut self, filters: Vec<Bytes>) {
+        self.hub
+            .sessions
+            .leave_groups(self.mailbox.id, filters.iter());
         filters.iter().for_each(|it| self.retained.remove(it));
-        self.end_replays(filters);
+        self.end_replays(&filters);
+        self.ending.handle_unsubscribed(filters);
+    }
+
+    /// Removes the subscriptions that the client has given up and not made again.
+    pub(super) fn end_subscriptions(&mut self) {
+        if self.ending.is_empty() {
+            return;
+        }
+        let (hub, filters) = (self.hub.clone(), self.ending.take());
+        let mut ended = EndedFilters::remove(&hub.subscriptions, &self.mailbox, &filters);
         self.catch_up.iter_mut().for_each(|it| it.forget_share());
         if ended.filters.is_empty() {
             return;

@@ -138,9 +138,7 @@ impl<S: Transport> Connection<S> {
         } else {
             outcome = (self.protocol).refuse_for_disk(now_ms, pending, is_noted, is_same);
         }
-        for step in self.protocol.take_ready() {
-            self.apply_subscription_step(step);
-        }
+        self.apply_ready_steps();
         self.hub.sessions.note_if_void(self.protocol.session());
         outcome
     }

@@ -110,7 +110,7 @@ impl ClientDoor {
         };
         peer.is_local &= !opened.is_for_others;
         if let Some(certificate) = opened.certificate {
-            peer.identity = self.identity.name_in(&certificate);
+            peer.identity = self.identity.read(&certificate).map(Box::new);
             if peer.identity.is_none() {
                 return Some(Err(Refused::new(NO_NAME_IN_CERTIFICATE)));
             }

@@ -26,7 +26,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use door::rights::{Action, Resource};
 use door::{Anonymous, Refused, Stream, linger};
 use smol::future::{or, yield_now};
-use smol::io::AsyncWriteExt;
+use smol::io::{AsyncWrite, AsyncWriteExt};
 
 use self::packet::PacketStart;
 use self::request::{Body, NO_LENGTH, Purpose, Refusal, Request};
@@ -320,7 +320,7 @@ async fn write_response(stream: &mut Stream, response: Response) -> Option<()> {
     write(stream, &bytes).await
 }
 
-async fn write(stream: &mut Stream, bytes: &[u8]) -> Option<()> {
+async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Option<()> {
     for chunk in bytes.chunks(16 << 10) {
         within(STALL_TIMEOUT, stream.write_all(chunk)).await?.ok()?;
     }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use door::accounts::Certified;
+
 /// The remote end of a connection, which may not be an MQTT client at all.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
@@ -10,8 +12,8 @@ pub(crate) struct Peer {
     pub address: SocketAddr,
     /// Whether the peer is a program on this machine, excluding proxied clients and web pages.
     pub is_local: bool,
-    /// The name in the peer's certificate, verified against the authorities in `client_ca_file`.
-    pub identity: Option<String>,
+    /// The peer's certificate, verified against the authorities in `client_ca_file`.
+    pub identity: Option<Box<Certified>>,
 }
 
 impl Peer {

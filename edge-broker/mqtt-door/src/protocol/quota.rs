@@ -1,5 +1,6 @@
 //! The share of the gateway's memory that one session may still use.
 
+use bytes::Bytes;
 use edge_site::Change;
 
 use super::{PendingAck, Protocol};
@@ -21,8 +22,10 @@ const UNRELEASED_MIN: usize = 256;
 pub(super) struct Quota {
     /// The free bytes in the memory budget for sessions.
     pub(super) bytes: usize,
-    /// How many more subscriptions to history or last values the gateway takes.
+    /// How many more subscriptions to history or last values the client may have.
     pub(super) replays: usize,
+    /// Those of its present ones that wait for a place.
+    pub(super) waiting_replays: Box<[Bytes]>,
     /// The memory of the subscription changes since `pending_acks` was last empty.
     pending_bytes: usize,
 }
@@ -32,15 +35,18 @@ impl Default for Quota {
         Quota {
             bytes: usize::MAX,
             replays: usize::MAX,
+            waiting_replays: Box::default(),
             pending_bytes: 0,
         }
     }
 }
 
 impl Protocol {
-    /// Sets how many more subscriptions to history or last values the gateway takes.
-    pub(crate) fn set_free_replays(&mut self, count: usize) {
+    /// Sets how many more subscriptions to history or last values the client may have, and which
+    /// of its present ones wait for a place.
+    pub(crate) fn set_free_replays(&mut self, count: usize, waiting: Box<[Bytes]>) {
         self.budget.replays = count;
+        self.budget.waiting_replays = waiting;
     }
 
     /// Sets how many more bytes the gateway may hold.

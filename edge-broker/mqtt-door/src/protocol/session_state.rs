@@ -231,9 +231,7 @@ impl Session {
 
     /// Whether its client may get a message.
     pub(crate) fn may_read(&self, message: &Message) -> bool {
-        let is_readable = |topic| self.allows(Action::Read, Resource::Records(topic));
-        self.allows(Action::Read, Resource::Topic(&message.publish.topic))
-            && (message.publish.properties.is_none() || message.input_topics().all(is_readable))
+        message.may_be_read(|resource| self.allows(Action::Read, resource))
     }
 
     /// Whether its client may read a filter or a topic under `$history` or `$last`.

@@ -111,6 +111,8 @@ impl Protocol {
     /// Checks a subscription under `$history` or `$last`, and takes a place for its reader.
     fn check_replay(&mut self, filter: &Bytes) -> Result<(), Reason> {
         let session = &self.session;
+        let has_place = session.filters().any(|known| known == filter)
+            && !self.budget.waiting_replays.contains(filter);
         let (what, reason, limit) = match Replay::parse(filter, 0) {
             Err(_) if filter.starts_with(b"$share/") => {
                 let what = "a subscription is refused, $history and $last cannot be shared";
@@ -122,14 +124,14 @@ impl Protocol {
                             $last/# besides that to the topics";
                 (what, Reason::UNSPECIFIED, Some(Limit::of(RIGHTS)))
             }
-            Ok(_) if session.filters().any(|known| known == filter) => return Ok(()),
+            Ok(_) if has_place => return Ok(()),
             Ok(_) if self.budget.replays > 0 => {
                 self.budget.replays -= 1;
                 return Ok(());
             }
             Ok(_) => {
-                let what = "a subscription is refused, the gateway has 128 to $history and $last \
-                            already: use fewer, with wildcards";
+                let what = "a subscription is refused, the user has its share of those to $history \
+                            and $last already: use fewer, with wildcards";
                 (what, Reason::QUOTA_EXCEEDED, None)
             }
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use edge_site::headers::VIA;
+use edge_site::headers::{INPUT_TOPIC, VIA};
 use edge_site::{AppendRequest, TopicError};
 use routes::{Appending, Partial, Publisher, RuleMessage};
 
@@ -59,15 +59,31 @@ impl Publisher for Hub {
     }
 }
 
+/// Whether MQTT can carry a value. The header of a Kafka client may hold any bytes.
+fn is_property(value: &[u8]) -> bool {
+    (1..=usize::from(u16::MAX)).contains(&value.len()) && is_accepted(value)
+}
+
 fn packet(message: &RuleMessage) -> Publish {
     let mut properties = PublishProperties {
         expiry_s: message.expiry_s,
         ..PublishProperties::default()
     };
-    // The header of a Kafka client may hold bytes that MQTT cannot carry.
-    let via = &message.via;
-    if (1..=usize::from(u16::MAX)).contains(&via.len()) && is_accepted(via) {
-        properties.user.push((Bytes::from_static(VIA), via.clone()));
+    if is_property(&message.via) {
+        properties
+            .user
+            .push((Bytes::from_static(VIA), message.via.clone()));
+    }
+    for topic in &message.input_topics {
+        // Every denial covers the filter `#`.
+        let guard = if is_property(topic) {
+            topic.clone()
+        } else {
+            Bytes::from_static(b"#")
+        };
+        properties
+            .user
+            .push((Bytes::from_static(INPUT_TOPIC), guard));
     }
     let own_time = message.own_time_ms.map(|ms| ms.to_string().into());
     (properties.user).extend(own_time.map(|ms| (Bytes::from_static(routes::OWN_TIME), ms)));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
+use routes::View;
 
 use super::{Moment, PageLimits, Retained, Source};
 use crate::message::Message;
@@ -26,6 +27,8 @@ pub struct RetainedContent {
     pub payload_bytes: u64,
     /// The first bytes of the payload.
     pub payload_begins: Bytes,
+    /// The further MQTT topics whose denials cover the message.
+    pub input_topics: Vec<Bytes>,
 }
 
 /// The maximum number of payload bytes that are shown.
@@ -42,12 +45,17 @@ pub(crate) const PAGE: PageLimits = PageLimits {
 };
 
 impl RetainedContent {
-    fn new(payload: &[u8], stored_ms: i64) -> RetainedContent {
+    fn new<'t>(
+        payload: &[u8],
+        stored_ms: i64,
+        inputs: impl Iterator<Item = &'t [u8]>,
+    ) -> RetainedContent {
         let preview = &payload[..payload.len().min(PREVIEW_BYTES_MAX)];
         RetainedContent {
             stored_ms,
             payload_bytes: payload.len() as u64,
             payload_begins: Bytes::copy_from_slice(preview),
+            input_topics: inputs.map(Bytes::copy_from_slice).collect(),
         }
     }
 }
@@ -124,7 +132,8 @@ impl Retained {
             for record in records.views().flatten() {
                 if let Some(topic) = logged.remove(&record.offset) {
                     let payload = record.value.unwrap_or_default();
-                    let content = RetainedContent::new(payload, record.timestamp_ms);
+                    let inputs = View::of_own(record).input_topics();
+                    let content = RetainedContent::new(payload, record.timestamp_ms, inputs);
                     found.insert(topic, Some(content));
                 }
             }
@@ -133,5 +142,9 @@ impl Retained {
 }
 
 fn content(message: &Message) -> RetainedContent {
-    RetainedContent::new(&message.publish.payload, message.stored_ms)
+    RetainedContent::new(
+        &message.publish.payload,
+        message.stored_ms,
+        message.input_topics(),
+    )
 }

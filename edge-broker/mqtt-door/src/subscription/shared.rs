@@ -33,7 +33,7 @@ use edge_site::LogPosition;
 pub(crate) use self::start::GroupStart;
 use self::unreadable::Unreadable;
 use crate::codec::packet::QoS;
-use crate::message::{Attempt, Delivery, Lease};
+use crate::message::{Attempt, Delivery, Lease, Message};
 use crate::position::RETAINED_FRAME;
 use crate::position::acknowledged::{Acknowledged, Checkpoint};
 use crate::position::progress::Progress;
@@ -327,9 +327,10 @@ impl Group {
         let offline_rights = members.rights_of_offline(subscribers);
         let (mut readable, mut unwanted) = (Vec::new(), Vec::new());
         for delivery in members.unreadable.take() {
-            let topic = Resource::Topic(&delivery.message.publish.topic);
-            let allows_read = |rights: &Rights| rights.allows(Action::Read, topic);
-            if members.connected.iter_mut().any(|one| one.can_read(topic)) {
+            let message = &delivery.message;
+            let allows_read =
+                |rights: &Rights| message.may_be_read(|it| rights.allows(Action::Read, it));
+            if members.connected.iter_mut().any(|one| one.can_get(message)) {
                 readable.push(delivery);
             } else if offline_rights
                 .iter()
@@ -363,9 +364,9 @@ impl Group {
     /// a member has capacity.
     pub(crate) fn give(self: &Arc<Self>, delivery: &Delivery) -> bool {
         let mut members = lock(&self.members);
-        let topic = Resource::Topic(&delivery.message.publish.topic);
+        let message = &delivery.message;
         let mut connected = members.connected.iter_mut();
-        let next_member = connected.position(|one| one.leased < one.window && one.can_read(topic));
+        let next_member = connected.position(|one| one.leased < one.window && one.can_get(message));
         let Some(mut member) = next_member.and_then(|at| members.take(at)) else {
             return self.set_aside(&mut members, delivery);
         };
@@ -390,9 +391,9 @@ impl Group {
     /// Sets aside a message that no member can take now. Returns false if later messages must wait
     /// too.
     fn set_aside(&self, members: &mut Members, delivery: &Delivery) -> bool {
-        let topic = Resource::Topic(&delivery.message.publish.topic);
+        let message = &delivery.message;
         let mut connected = members.connected.iter_mut();
-        let is_unreadable = connected.len() > 0 && !connected.any(|one| one.can_read(topic));
+        let is_unreadable = connected.len() > 0 && !connected.any(|one| one.can_get(message));
         match is_unreadable {
             // QoS 0 messages do not wait for offline clients, and spooled messages will arrive
             // again from the log.
@@ -455,6 +456,14 @@ impl Member {
     fn can_read(&mut self, resource: Resource<'_>) -> bool {
         let access = self.access.as_mut();
         access.is_none_or(|access| access.renew() && access.allows(Action::Read, resource))
+    }
+
+    /// Whether the client's current rights allow it to get a message.
+    fn can_get(&mut self, message: &Message) -> bool {
+        let access = self.access.as_mut();
+        access.is_none_or(|access| {
+            access.renew() && message.may_be_read(|it| access.allows(Action::Read, it))
+        })
     }
 
     /// Applies this member's subscription options to a delivery. The position is removed because

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use door::rights::{Action, Dollar, Rights, Rules};
+use edge_site::headers::{CopyVerdict, origin_of_backfill};
 use edge_site::{Compression, Header, Record, Unpacked};
 use kafka_wire::BatchBuilder;
 
 use super::*;
-use crate::Sources;
+use crate::{KeptHeaders, Sources};
 
 fn headers(all: &[(&str, &str)]) -> Vec<Header> {
     let header = |(name, value): &(&str, &str)| Header {
@@ -28,7 +29,11 @@ fn viewed<T>(is_of_client: bool, headers: Vec<Header>, show: impl FnOnce(&View) 
     let unpacked = Unpacked::new(&batch, 0);
     let record = unpacked.records().next().unwrap().1.unwrap();
     let routes = Routes::compile("", &[]).unwrap();
-    show(&routes.viewer("mqtt", is_of_client).view(record))
+    show(
+        &routes
+            .viewer("mqtt", is_of_client.then(ClientMarks::default))
+            .view(record),
+    )
 }
 
 fn published<T>(topic: &str, sender: &str, show: impl FnOnce(&View) -> T) -> T {
@@ -65,7 +70,7 @@ fn the_headers_of_a_kafka_client_gain_no_trust_in_a_chain_of_rules() {
         assert_eq!(view.origin(), Origin::Kafka);
         assert!(!view.is_retained() && !view.was_read_by("rule:r"));
         assert!(is_denied(view, "by/#") && !is_denied(view, "other/#"));
-        view.output_headers(&rule(), Some(topic))
+        view.output_headers(&rule(), Some(topic), KeptHeaders::All)
     };
     let first = viewed(true, forged, |view| pass(view, b"first"));
     let second = viewed(false, first, |view| pass(view, b"second"));
@@ -141,7 +146,7 @@ fn a_dead_letter_keeps_its_mqtt_topic_and_stays_withheld_after_a_join() {
         viewed(is_of_client, headers(&all[first..]), |routed| {
             assert!(routed.is_for_bridges());
             let routes = Routes::compile("", &[]).unwrap();
-            let viewer = routes.viewer("mqtt-dlt", is_of_client);
+            let viewer = routes.viewer("mqtt-dlt", is_of_client.then(ClientMarks::default));
             let letter = viewer.view(routed.record);
             assert_eq!(letter.topic(), Some(&b"a/b"[..]));
             assert!(!letter.is_for_bridges() && !letter.is_for_subscribers());
@@ -160,5 +165,45 @@ fn a_dead_letter_without_an_mqtt_topic_stays_withheld_and_guarded_after_a_join()
             assert!(!letter.is_for_bridges() && !letter.is_for_subscribers());
             assert!(is_denied(letter, "by/#") && !is_denied(letter, "other/#"));
         });
+    }
+}
+
+#[test]
+fn a_record_keeps_the_rules_under_which_it_was_stored_also_after_a_join() {
+    use CopyVerdict::{Published, Withheld};
+    use TopicRules::{FirstHeader, LastHeader};
+    let (old, id) = (("mqtt.topic", "old"), ("mqtt.client_id", "probe"));
+    let (added, source) = (("mqtt.topic", "by/key"), ("edge-src", "north/mqtt/0/7"));
+    let routes = Routes::compile("", &[]).unwrap();
+    for (all, verdict, rules, expected) in [
+        (&[old, id, added][..], Withheld, FirstHeader, Some("old")),
+        (&[old, id, added], Withheld, LastHeader, Some("by/key")),
+        (&[old, id], Withheld, FirstHeader, Some("old")),
+        (&[old, id], Withheld, LastHeader, None),
+        (&[old, id], Published, LastHeader, Some("old")),
+        (&[old, id, source], Withheld, LastHeader, Some("old")),
+        (&[old], Withheld, LastHeader, Some("old")),
+    ] {
+        let marks = ClientMarks { verdict, rules };
+        let origin = (
+            "edge-origin",
+            str::from_utf8(origin_of_backfill(marks)).unwrap(),
+        );
+        for (all, marks) in [
+            (all.to_vec(), Some(marks)),
+            ([&[origin], all].concat(), None),
+        ] {
+            viewed(false, headers(&all), |stored| {
+                let viewer = routes.viewer("mqtt", marks);
+                let view = viewer.view(stored.record);
+                assert_eq!(
+                    view.topic(),
+                    expected.map(str::as_bytes),
+                    "{all:?} {marks:?}"
+                );
+                assert_eq!(view.is_for_bridges(), expected.is_some());
+                assert_eq!(view.covered_by().count(), expected.map_or(2, |_| 1));
+            });
+        }
     }
 }

@@ -7,7 +7,7 @@ use std::mem::take;
 
 use edge_site::{Now, Record};
 use kafka_wire::Bytes;
-use routes::{Implausible, View, input_topic_header, own_time_header, spooled_header};
+use routes::{Implausible, KeptHeaders, View, input_topic_header, own_time_header, spooled_header};
 use serde_json::Value as Json;
 
 use super::causes::Cause;
@@ -278,11 +278,15 @@ impl Message<'_> {
     }
 
     /// Whether the unchanged payload of a row reveals nothing that `select` or `where` is to keep
-    /// on the site. The `select` of a window is with the windows.
+    /// on the site.
     fn may_pass(&self, row: &Row<'_>) -> bool {
         let is_empty = self.view.record.value.is_none_or(<[u8]>::is_empty);
-        let selects = self.select.is_some() || self.windows.is_some();
-        is_empty || !selects && self.shape.is_decided(row)
+        is_empty || !self.selects() && self.shape.is_decided(row)
+    }
+
+    /// Whether the rule has `select`. That of a window is with the windows.
+    fn selects(&self) -> bool {
+        self.select.is_some() || self.windows.is_some()
     }
 
     fn pass_or_skip(&mut self, row: &Row<'_>, cause: Cause) {
@@ -358,7 +362,12 @@ impl Message<'_> {
     }
 
     fn record(&self, row: &Row<'_>, topic: Option<&str>, value: Option<Bytes>) -> Record {
-        let mut headers = (self.view).output_headers(self.rule, topic.map(str::as_bytes));
+        let kept = if self.selects() {
+            KeptHeaders::Own
+        } else {
+            KeptHeaders::All
+        };
+        let mut headers = (self.view).output_headers(self.rule, topic.map(str::as_bytes), kept);
         headers.extend(row.looked_up().map(input_topic_header));
         headers.extend(row.own_time_ms.map(own_time_header));
         headers.extend(self.newest.spool_clock_behind_ms.map(spooled_header));

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use edge_site::{Record, headers};
 use kafka_wire::Bytes;
-use routes::{Partial, Publisher, RULE_SENDER_PREFIX, RuleMessage, check_own_time};
+use routes::{
+    Partial, Publisher, RULE_SENDER_PREFIX, RuleMessage, check_own_time, guarding_inputs,
+};
 
 use super::causes::Cause;
 use super::steps::{STEP_BYTES_MAX, Step};
@@ -85,10 +87,12 @@ impl Outlet {
     }
 
     /// Builds the message for an output, with its size in a frame. It fails if the publisher
-    /// refuses it, or if it does not fit into `step`.
+    /// refuses it, or if it does not fit into `step`. `inputs` are the MQTT topics that guard its
+    /// input.
     pub fn message(
         &self,
         content: Content<'_>,
+        inputs: Vec<&[u8]>,
         dating: Dating,
         step: &Step,
     ) -> Result<(RuleMessage, usize), Cause> {
@@ -96,7 +100,9 @@ impl Outlet {
         let expiry_ms = self.settings.expiry_ms;
         let left_s = expiry_ms.saturating_sub(dating.age_ms).div_ceil(1000) as u32;
         let [topic, payload, via] = content.map(Bytes::copy_from_slice);
+        let inputs = guarding_inputs(&topic, inputs).into_iter();
         let message = RuleMessage {
+            input_topics: inputs.map(Bytes::copy_from_slice).collect(),
             sender: self.sender.clone(),
             topic,
             payload,
@@ -139,7 +145,12 @@ impl Outlet {
                 own_time_ms: own_time_ms(row).or(self.plausible_ms(row.timestamp_ms)),
                 partial: header(row, headers::PARTIAL).map(Partial::of_value),
             };
-            self.message(content, dating, &Step::default())
+            let named = row
+                .headers
+                .iter()
+                .filter(|it| it.key == headers::INPUT_TOPIC);
+            let inputs = named.filter_map(|it| it.value.as_deref()).collect();
+            self.message(content, inputs, dating, &Step::default())
         };
         match age_ms.map(message) {
             Some(Ok(message)) => step.publish(message),

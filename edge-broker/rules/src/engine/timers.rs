@@ -29,7 +29,7 @@ pub enum Delay {
 
 /// An output, with the snapshot of the deadband's fields that goes with it. This type is part of
 /// the stored format. The MQTT topic of the input follows it as plain bytes. Version 0.6 wrote no
-/// topic, and ignores one.
+/// topic, and ignores one. Further topics that guard the output come last, each after a NUL.
 type Pending<'a> = (Content<'a>, &'a [u8]);
 
 struct Timer {
@@ -79,31 +79,39 @@ impl Timers {
     }
 
     /// Starts or restarts a timer. It fails if the output or the number of keys is too large.
+    /// `inputs` are the MQTT topic of the input, and any others that guard the output.
     pub fn start(
         &mut self,
         now: Now,
         key: KeyHash,
         pending: Pending<'_>,
-        input_topic: &[u8],
+        inputs: &[&[u8]],
         step: &mut Step,
     ) -> Result<(), Cause> {
+        let parts = pending.0.iter().chain(inputs.iter().skip(1));
         if self.all.len() >= self.keys_max && !self.all.contains_key(&key) {
             return Err(Cause::KeysMax);
-        } else if pending.0.iter().map(|it| it.len()).sum::<usize>() > CONTENT_BYTES_MAX {
+        } else if parts.map(|it| it.len()).sum::<usize>() > CONTENT_BYTES_MAX {
             return Err(Cause::LargeOutput);
         }
         let mut pending = postcard::to_vec(&pending).map_err(|_| Cause::LargeOutput)?;
-        let has_topic = (1..=CONTENT_BYTES_MAX).contains(&input_topic.len());
+        let is_short = |it: &&&[u8]| it.len() <= CONTENT_BYTES_MAX;
+        let mut topics = inputs
+            .first()
+            .filter(is_short)
+            .map_or(Vec::new(), |it| it.to_vec());
+        for further in inputs.iter().skip(1) {
+            topics.push(0);
+            topics.extend(*further);
+        }
         // Any stored topic will do. Otherwise two topics of one key would cause constant writes.
         let is_stored = |it: &Timer| {
             it.pending.starts_with(&pending)
-                && (it.pending.len() > pending.len() || !has_topic)
+                && (it.pending.len() > pending.len() || topics.is_empty())
                 && it.stored_ms.abs_diff(now.wall_ms) < REFRESH_MS
         };
         if !self.all.get(&key).is_some_and(is_stored) {
-            if has_topic {
-                pending.extend(input_topic);
-            }
+            pending.extend(topics);
             self.restore(key, Some(&pending), now.wall_ms);
             step.remember_timer(key, Some(pending));
         }
@@ -170,11 +178,14 @@ impl Timers {
         steps: &mut Steps,
     ) {
         let (mut step, now_ms) = (Step::default(), outlet.clock.wall_ms);
-        let pending = self.all.get(&key).and_then(Timer::decode);
-        let published = pending
+        let timer = self.all.get(&key);
+        let inputs = timer.into_iter().flat_map(Timer::inputs);
+        let inputs = inputs.filter(|it| !it.is_empty()).collect();
+        let published = timer
+            .and_then(Timer::decode)
             .ok_or(Cause::NoPayload)
             .and_then(|(content, snapshot)| {
-                let message = outlet.message(content, Dating::default(), &step)?;
+                let message = outlet.message(content, inputs, Dating::default(), &step)?;
                 if let Some(deadband) = deadband {
                     deadband.read_snapshot(snapshot);
                     if deadband.compare(key, now_ms) != Comparison::Different {
@@ -199,8 +210,14 @@ impl Timer {
         postcard::from_bytes(&self.pending).ok()
     }
 
+    /// The MQTT topic of the input, which is empty if it is unknown, and the further ones.
+    fn inputs(&self) -> impl Iterator<Item = &[u8]> {
+        let decoded = postcard::take_from_bytes::<Pending<'_>>(&self.pending);
+        let topics = decoded.map_or(&[][..], |(_, rest)| rest);
+        topics.split(|byte| *byte == 0)
+    }
+
     fn input_topic(&self) -> Option<&[u8]> {
-        let (_, topic) = postcard::take_from_bytes::<Pending<'_>>(&self.pending).ok()?;
-        (!topic.is_empty()).then_some(topic)
+        self.inputs().next().filter(|topic| !topic.is_empty())
     }
 }

@@ -16,6 +16,8 @@ pub struct LastValue {
     pub json: Json,
     pub arrival_ms: i64,
     pub expiry_s: Option<u32>,
+    /// The further MQTT topics whose denials cover it.
+    pub input_topics: Vec<String>,
 }
 
 /// Knows the values that were stored before the message which a rule is working on.
@@ -60,12 +62,17 @@ impl<'s> Lookups<'s> {
     }
 
     fn topics(&self) -> impl Iterator<Item = &str> {
-        std::iter::successors(self.first.get(), |it| it.next.get()).map(|it| &it.topic[..])
+        let all = std::iter::successors(self.first.get(), |it| it.next.get());
+        let topics = all.flat_map(|lookup| {
+            let inputs = lookup.value.iter().flat_map(|it| &it.input_topics);
+            std::iter::once(&lookup.topic).chain(inputs)
+        });
+        topics.map(String::as_str)
     }
 }
 
 impl<'a> Row<'a> {
-    /// The MQTT topics that `latest` has read for this row so far.
+    /// The MQTT topics that `latest` has read for this row so far, and those that guard them.
     pub fn looked_up(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         self.lookups.into_iter().flat_map(Lookups::topics)
     }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use base::{background, lock};
-use edge_site::headers::READ_BY;
+use edge_site::headers::{ClientMarks, READ_BY};
 use edge_site::{Held, OnDamage, ReadError, RecordBatch, Site, Topic, TopicPartition};
 use kafka_wire::{DECOMPRESSED_BYTES_MAX, RecordsBytes};
 use routes::{Routes, Viewer};
@@ -38,7 +38,7 @@ pub struct Piece {
 /// A batch without its compression.
 pub struct Decoded {
     pub offsets: Range<i64>,
-    pub is_of_client: bool,
+    pub client_marks: Option<ClientMarks>,
     /// Whether the timestamps are from a gateway's clock, and not from that of a Kafka client.
     pub has_gateway_time: bool,
     /// The result of `Site::spool_clock_behind_ms`.
@@ -99,7 +99,7 @@ impl Decoded {
                 decoded_to..offsets.end
             },
             offsets,
-            is_of_client: batch.is_of_client(),
+            client_marks: batch.client_marks(),
             has_gateway_time,
             spool_clock_behind_ms: behind_ms.filter(|_| has_gateway_time),
             records,
@@ -176,7 +176,7 @@ impl Request<'_> {
                     piece.offsets.end = batch.base_offset();
                     break;
                 }
-                let viewer = routes.viewer(&topic.name, batch.is_of_client());
+                let viewer = routes.viewer_of(&topic.name, batch);
                 let decoded = Decoded::new(batch, &viewer, site.spool_clock_behind_ms(tp, batch));
                 bytes += decoded.bytes();
                 piece.batches.push(Arc::new(decoded));

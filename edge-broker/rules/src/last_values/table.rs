@@ -126,7 +126,9 @@ impl Table {
 
 /// A payload that is not JSON, such as `ON`, is a text.
 pub fn parse(update: &Update, reads_text: bool) -> Option<Arc<LastValue>> {
+    let inputs = update.input_topics().map(String::from_utf8_lossy);
     Some(Arc::new(LastValue {
+        input_topics: inputs.map(String::from).collect(),
         json: parse_last_value(&update.payload, reads_text)?,
         arrival_ms: update.arrival_ms,
         expiry_s: update.expiry_s,

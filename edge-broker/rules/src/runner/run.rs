@@ -197,7 +197,8 @@ impl<'a> Run<'a> {
         let own_topic = move |found: &Found<'_>| {
             let view = found.view;
             let is_own = view.is_published_by_rule() && view.sender() == Some(sender.as_bytes());
-            (is_own && !found.payload().is_empty()).then(|| found.mqtt_topic().to_vec())
+            let inputs = || Vec::from_iter(view.input_topics().map(<[u8]>::to_vec));
+            (is_own && !found.payload().is_empty()).then(|| (found.mqtt_topic().to_vec(), inputs()))
         };
         let stopping = |_| ReadError::Stopping;
         let snapshot = self.shared.history.snapshot().await.map_err(stopping)?;
@@ -206,7 +207,9 @@ impl<'a> Run<'a> {
         while !values.is_done() {
             let topics = values.next(own_topic.clone()).await.map_err(stopping)?;
             self.set_clock(engine);
-            topics.iter().for_each(|it| engine.clear_retained(it));
+            for (topic, inputs) in topics {
+                engine.clear_retained(&topic, &inputs);
+            }
             self.store_steps(engine, true).await?;
         }
         Ok(())

@@ -311,6 +311,10 @@ impl Control {
             Control::Reached { .. } => Level::FIFTH,
             Control::TopicSettings { .. } => Level::SIXTH,
             Control::Decided { decision, .. } => decision.level(),
+            Control::Dropped {
+                cause: cause @ LossCause::WithheldCopy,
+                ..
+            } => cause.level(),
             Control::Dropped { .. } | Control::Overwritten { .. } => Level::SEVENTH,
             Control::CursorsDeclared { cursors } => {
                 let levels = cursors.iter().map(|cursor| cursor.kind.level());
@@ -337,8 +341,11 @@ impl Control {
     }
 
     /// Converts an entry into a form that a site at `level` can read: a session loses its newer
-    /// changes. Returns `None` if nothing is left.
+    /// changes, and a count with a newer cause is left out. Returns `None` if nothing is left.
     pub(crate) fn downgraded_to(mut self, level: Level) -> Option<Control> {
+        if matches!(self, Control::Dropped { .. }) && self.level() > level.max(Level::WRITTEN_MIN) {
+            return None;
+        }
         if level < Level::NEWEST
             && let Control::Client { changes, .. } = &mut self
         {

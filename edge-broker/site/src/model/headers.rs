@@ -3,7 +3,8 @@
 //! The MQTT door stores a user property with such a name under [`ESCAPE`]. The batch of a Kafka
 //! client is stored as it came, so `routes::View` decides which of its headers count.
 
-pub use kafka_wire::CopyVerdict;
+use kafka_wire::RecordView;
+pub use kafka_wire::{ClientMarks, CopyVerdict, TopicRules};
 
 /// The prefix of all headers that hold a part of an MQTT message.
 pub const MQTT_PREFIX: &[u8] = b"mqtt.";
@@ -104,12 +105,52 @@ pub const fn text(name: &'static [u8]) -> &'static str {
     }
 }
 
-/// The value of [`ORIGIN`] for a record that leaves its batch in a backfill. It keeps the batch's
-/// verdict.
-pub fn origin_of_backfill(verdict: CopyVerdict) -> &'static [u8] {
-    match verdict {
-        CopyVerdict::Open => b"kafka",
-        CopyVerdict::Withheld => b"kafka-withheld",
-        CopyVerdict::Published => b"kafka-published",
-    }
+/// The values of [`ORIGIN`] for a record that leaves its batch in a backfill. They keep the batch's
+/// marks.
+const BACKFILL_ORIGINS: [(&[u8], CopyVerdict, TopicRules); 5] = [
+    (b"kafka", CopyVerdict::Open, TopicRules::FirstHeader),
+    (
+        b"kafka-withheld",
+        CopyVerdict::Withheld,
+        TopicRules::FirstHeader,
+    ),
+    (
+        b"kafka-published",
+        CopyVerdict::Published,
+        TopicRules::FirstHeader,
+    ),
+    (
+        b"kafka-last-withheld",
+        CopyVerdict::Withheld,
+        TopicRules::LastHeader,
+    ),
+    (
+        b"kafka-last-published",
+        CopyVerdict::Published,
+        TopicRules::LastHeader,
+    ),
+];
+
+/// The value of [`ORIGIN`] for a record that leaves a batch with these marks in a backfill.
+pub fn origin_of_backfill(marks: ClientMarks) -> &'static [u8] {
+    let mut all = BACKFILL_ORIGINS.iter();
+    let found = all.find(|&&(_, verdict, rules)| marks == ClientMarks { verdict, rules });
+    found.unwrap_or(&BACKFILL_ORIGINS[0]).0
+}
+
+/// The marks that [`origin_of_backfill`] has put into a header.
+pub fn marks_of_backfill(origin: Option<&[u8]>) -> ClientMarks {
+    let found = BACKFILL_ORIGINS.iter().find(|it| Some(it.0) == origin);
+    let &(_, verdict, rules) = found.unwrap_or(&BACKFILL_ORIGINS[0]);
+    ClientMarks { verdict, rules }
+}
+
+/// The value of the [`TOPIC`] header that counts, if a record has one. It can be null.
+pub fn topic_header<'r>(record: &RecordView<'r>, rules: TopicRules) -> Option<Option<&'r [u8]>> {
+    let mut named = record.headers().filter(|(name, _)| *name == TOPIC);
+    let header = match rules {
+        TopicRules::FirstHeader => named.next(),
+        TopicRules::LastHeader => named.last(),
+    };
+    header.map(|(_, value)| value)
 }

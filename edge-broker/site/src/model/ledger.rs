@@ -64,6 +64,8 @@ pub enum LossCause {
     OverwrittenUnread,
     /// The message's payload has no field that an uplink could write to InfluxDB.
     NoFields,
+    /// A Kafka client's record was not published, because it looks like a copy of an MQTT message.
+    WithheldCopy,
 }
 
 impl LossCause {
@@ -93,6 +95,7 @@ impl LossCause {
             LossCause::RemovedUnread => "removed_unread",
             LossCause::OverwrittenUnread => "overwritten_unread",
             LossCause::NoFields => "no_fields",
+            LossCause::WithheldCopy => "withheld_copy",
         }
     }
 
@@ -130,6 +133,10 @@ impl LossCause {
                 "dropped from a full store before a subscriber had them"
             }
             LossCause::NoFields => "not sent to InfluxDB, their payload has no field",
+            LossCause::WithheldCopy => {
+                "withheld from MQTT as copies; to publish one, set mqtt.topic and remove the \
+                 header mqtt.client_id"
+            }
         }
     }
 
@@ -149,6 +156,7 @@ impl LossCause {
                 | LossCause::Unsubscribed
                 | LossCause::RemovedUnread
                 | LossCause::NoFields
+                | LossCause::WithheldCopy
         )
     }
 
@@ -156,6 +164,7 @@ impl LossCause {
     pub(crate) fn level(self) -> Level {
         match self {
             LossCause::NoFields => Level::TENTH,
+            LossCause::WithheldCopy => Level::TWELFTH,
             _ if self <= LossCause::SlowSubscriber => Level::FIRST,
             _ => Level::SEVENTH,
         }

@@ -473,6 +473,11 @@ impl State {
         self.level >= Level::TWELFTH
     }
 
+    /// Whether all gateways know the topic rules in the marks of a batch: from log level 12 on.
+    pub fn knows_topic_rules(&self) -> bool {
+        self.level >= Level::TWELFTH
+    }
+
     /// Whether frames say when their messages were accepted: in a site, from log level 11 on.
     pub fn dates_frames(&self) -> bool {
         self.level >= Level::DELIVERIES && self.members.list.len() > 1

@@ -114,8 +114,8 @@ pub(crate) enum Event {
     PeerCentral(Option<bool>),
     /// Who judges the conditions of records from now on.
     Judge(Arc<dyn crate::model::conditions::ConditionJudge>),
-    /// A command needs the newest format level. The answer says whether it is being raised.
-    LevelNeeded(Sender<bool>),
+    /// Asks how many milliseconds it takes until the log has this format level.
+    LevelWait(crate::model::Level, Sender<Option<u64>>),
     /// The gateway is going to stop.
     StopAnnounced,
     Stop,

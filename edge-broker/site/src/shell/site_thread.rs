@@ -273,7 +273,7 @@ impl SiteThread {
             Event::Config(config) => self.core.handle_config(now, Arc::unwrap_or_clone(config)),
             Event::PeerCentral(has_central) => self.core.handle_peer_central(has_central),
             Event::Judge(judge) => self.core.handle_judge(judge),
-            Event::LevelNeeded(answer) => _ = answer.try_send(self.core.handle_level_needed(now)),
+            Event::LevelWait(level, to) => _ = to.try_send(self.core.level_wait_ms(now, level)),
             Event::StopAnnounced => self.core.handle_stop_announced(now),
             Event::Stop => self.begin_stop(now),
         }

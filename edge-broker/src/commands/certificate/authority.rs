@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use door::accounts::{AUTHORITY, Removal};
 use host::failure::{Exit, Failure};
 use host::machine;
 use host::units::show_day;
@@ -21,9 +22,6 @@ use crate::commands::tell;
 
 const AUTHORITY_DAYS: u64 = 20 * 365;
 const CERTIFICATE_DAYS: u64 = 5 * 365;
-
-/// The prefix of every authority's name. It appears in all certificates that the authority signs.
-const NAME: &str = "edge-broker authority";
 
 /// The remedy of last resort, because every client then needs the new authority's certificate.
 const NEW_AUTHORITY_FIX: &str = "or use another folder for a new authority, which each client then \
@@ -83,32 +81,54 @@ impl Authority {
             Failure::usage(text).fix("names have letters, digits, '-' and '.'")
         })?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        self.certify(folder, "server", params, names)
+        let common_name = names.iter().take(1).flat_map(|it| it.chars()).take(64);
+        params.distinguished_name = subject(common_name.collect());
+        let key = keys::read_or_make(folder, "server.key", self.kind)?;
+        self.certify(folder, "server", &key, params, names)
     }
 
-    /// Signs the certificate of a client.
-    pub fn certify_client(&self, folder: &Folder, name: &str) -> Result<Issued, Failure> {
+    /// Signs the certificate of a client, with the mark of the last `removal` of its user. The key
+    /// from before a removal may be stolen, so it is replaced.
+    pub fn certify_client(
+        &self,
+        folder: &Folder,
+        name: &str,
+        removal: Option<Removal>,
+    ) -> Result<Issued, Failure> {
+        let previous = folder
+            .certificate(&format!("{name}.crt"))
+            .unwrap_or_default();
+        let known = previous.and_then(|it| Removal::before(&it));
+        let key_file = format!("{name}.key");
+        let key = if removal.is_some() && removal != known {
+            keys::replace(folder, &key_file, self.kind)?
+        } else {
+            keys::read_or_make(folder, &key_file, self.kind)?
+        };
         let mut params = CertificateParams::default();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        self.certify(folder, name, params, vec![name.to_owned()])
+        params.distinguished_name = subject(name.to_owned());
+        if let Some(removal) = removal.or(known) {
+            let subject = &mut params.distinguished_name;
+            subject.push(DnType::OrganizationalUnitName, removal.unit_name());
+        }
+        self.certify(folder, name, &key, params, vec![name.to_owned()])
     }
 
     fn certify(
         &self,
         folder: &Folder,
         file: &str,
+        key: &KeyPair,
         mut params: CertificateParams,
         names: Vec<String>,
     ) -> Result<Issued, Failure> {
         let [cert_file, key_file] = [format!("{file}.crt"), format!("{file}.key")];
-        let key = keys::read_or_make(folder, &key_file, self.kind)?;
-        let common_name = names.first().cloned().unwrap_or_default();
-        params.distinguished_name = subject(common_name.chars().take(64).collect());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
         let until_ms = set_validity_and_serial(&mut params, CERTIFICATE_DAYS)?;
         let certificate = params
-            .signed_by(&key, &self.issuer)
+            .signed_by(key, &self.issuer)
             .map_err(signing_failure)?;
         back_up_foreign(folder, &cert_file)?;
         folder.write_certificate(&cert_file, &certificate.pem())?;
@@ -127,7 +147,9 @@ impl Authority {
 /// Saves a certificate of another authority before it is replaced, since it cannot be made again.
 fn back_up_foreign(folder: &Folder, file: &str) -> Result<(), Failure> {
     if let Ok(Some(old)) = folder.certificate(file)
-        && !old.windows(NAME.len()).any(|it| it == NAME.as_bytes())
+        && !old
+            .windows(AUTHORITY.len())
+            .any(|it| it == AUTHORITY.as_bytes())
         && let Some(text) = folder.read(file)?
     {
         let mut copy = format!("{file}.old");
@@ -150,7 +172,7 @@ fn authority_name(key: &KeyPair) -> String {
     let prefix_len = if keys::is_rsa(key) { 10 } else { 1 };
     let digits = key.public_key_raw().iter().skip(prefix_len).take(4);
     let digits: String = digits.map(|byte| format!("{byte:02x}")).collect();
-    format!("{NAME} {digits}")
+    format!("{AUTHORITY} {digits}")
 }
 
 fn authority_params(key: &KeyPair) -> Result<CertificateParams, Failure> {

@@ -51,13 +51,16 @@ pub(super) fn read(
     key.transpose().map_err(unusable)
 }
 
-/// Loads a key, or generates one. An existing key is reused because peers may have pinned it. For
-/// the same reason, a key that is replaced by an RSA key is saved next to the new one.
+/// Loads a key, or generates one. An existing key is reused because peers may have pinned it.
 pub(super) fn read_or_make(folder: &Folder, file: &str, kind: Kind) -> Result<KeyPair, Failure> {
-    let old_key = match read(folder, file, "or move it away for a new one")? {
-        Some(key) if kind == Kind::Any || is_rsa(&key) => return Ok(key),
-        old_key => old_key,
-    };
+    match read(folder, file, "or move it away for a new one")? {
+        Some(key) if kind == Kind::Any || is_rsa(&key) => Ok(key),
+        _ => replace(folder, file, kind),
+    }
+}
+
+/// Generates a key, and saves any former one next to it.
+pub(super) fn replace(folder: &Folder, file: &str, kind: Kind) -> Result<KeyPair, Failure> {
     let key = match kind {
         Kind::Any => KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|_| {
             Failure::new(
@@ -67,8 +70,8 @@ pub(super) fn read_or_make(folder: &Folder, file: &str, kind: Kind) -> Result<Ke
         })?,
         Kind::Rsa => generate_rsa(folder, file)?,
     };
-    if let Some(old_key) = old_key {
-        folder.write_key(&format!("{file}.before"), &old_key.serialize_pem())?;
+    if let Some(old_key) = folder.read(file)? {
+        folder.write_key(&format!("{file}.before"), &old_key)?;
     }
     folder.write_key(file, &key.serialize_pem())?;
     Ok(key)

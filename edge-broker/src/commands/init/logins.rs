@@ -3,11 +3,11 @@
 
 use admin::api::{AddUser, Change, Password, UserInfo, path};
 use admin::client::Gateway;
-use door::accounts::{DEFAULT, User};
+use door::accounts::{DEFAULT, Removal, User};
 use door::passwords::draw;
 use edge_site::Site;
 use host::failure::Failure;
-use users::{Table, USERS};
+use users::{Removals, Table, USERS};
 
 use crate::config::Config;
 use crate::serve::offline;
@@ -66,10 +66,9 @@ pub fn add(
     }
     offline::with_log_or_create(config, async |site: &Site| {
         check_single(site.members().list.len())?;
-        let table = Table::new(site.clone(), USERS);
         Ok([
-            add_to_log(&table, name, device).await?,
-            add_to_log(&table, ADMIN, admin).await?,
+            add_to_log(site, name, device).await?,
+            add_to_log(site, ADMIN, admin).await?,
         ])
     })
 }
@@ -97,14 +96,16 @@ fn add_via_gateway(gateway: &Gateway, name: &str, user: User) -> Result<Option<S
 
 /// Adds a user directly to the log of a stopped gateway, and returns the password if the user is
 /// new.
-async fn add_to_log(
-    table: &Table<User>,
-    name: &str,
-    mut user: User,
-) -> Result<Option<String>, Failure> {
+async fn add_to_log(site: &Site, name: &str, mut user: User) -> Result<Option<String>, Failure> {
+    let (table, removals) = (Table::<User>::new(site.clone(), USERS), Removals::of(site));
     let existing = table.get(name).await.map_err(Failure::io)?;
-    if existing.is_some_and(|it| !it.is_tombstone()) {
+    if existing.as_ref().is_some_and(|it| !it.is_tombstone()) {
         return Ok(None);
+    }
+    // A tombstone of an older version is the only record of its removal, and is replaced now.
+    let removal = removals.last(name, existing.as_deref()).await;
+    if let Some(removal @ Removal::UNMARKED) = removal.map_err(Failure::io)? {
+        removals.set(name, removal).await.map_err(Failure::io)?;
     }
     let random = || base::random().map_err(Failure::io);
     let password = draw(random()?);

@@ -53,6 +53,10 @@ fn denial(key: &str) -> Option<&'static str> {
         (Why::WrongPassword.decided_by(), "wrong password"),
         (Why::UnknownUser.decided_by(), "unknown user"),
         (Why::Locked.decided_by(), "locked user"),
+        (
+            Why::OldCertificate.decided_by(),
+            "removed user's certificate",
+        ),
         (Why::TooManyGuesses.decided_by(), "login put off"),
         ("edge-broker user list", "not permitted"),
     ];

@@ -49,7 +49,7 @@ async fn readable(
     let mut allowed = Vec::with_capacity(batches.len());
     let mut skipped = None;
     for batch in batches {
-        let viewer = routes.viewer(topic, batch.is_of_client());
+        let viewer = routes.viewer_of(topic, &batch);
         let may_read = |record: &RecordView<'_>| viewer.view(*record).may_be_read(true, &reads);
         let kept = batch.retain(DECOMPRESSED_BYTES_MAX, may_read)?;
         skipped = kept.is_none().then_some(batch);

@@ -24,6 +24,8 @@ pub struct ClientInfo {
     pub mqtt_version: &'static str,
     /// The user name that the client logged in with.
     pub user: Option<String>,
+    /// Whether the client may stay only until logins are needed.
+    pub is_guest: bool,
     /// How long the client has been connected.
     pub connected_ms: u64,
     /// The keep-alive in seconds. 0 disables it.
@@ -46,6 +48,7 @@ pub struct ClientInfo {
 #[derive(Clone)]
 pub(crate) struct ConnectionDetails {
     pub(crate) user: Option<Box<str>>,
+    pub(crate) is_guest: bool,
     pub(crate) version: Version,
     pub(crate) keep_alive_s: u16,
     pub(crate) since_ms: u64,
@@ -66,6 +69,16 @@ impl Clients {
         let client = clients.get_mut(&registered.client_id);
         if let Some(client) = client.filter(|client| client.number == registered.number) {
             client.details = Some(details);
+        }
+    }
+
+    /// Follows a change of `allow_anonymous` at the listener of a client.
+    pub(crate) fn set_guest(&self, registered: &Registered, is_guest: bool) {
+        let mut clients = lock(&self.connected);
+        let client = clients.get_mut(&registered.client_id);
+        let client = client.filter(|client| client.number == registered.number);
+        if let Some(details) = client.and_then(|client| client.details.as_mut()) {
+            details.is_guest = is_guest;
         }
     }
 
@@ -142,6 +155,7 @@ impl Found {
                 Version::V5 => "5",
             },
             user: details.user.as_deref().map(str::to_owned),
+            is_guest: details.is_guest,
             connected_ms: monitor.now_ms().saturating_sub(details.since_ms),
             keep_alive_s: details.keep_alive_s,
             subscriptions: metrics.subscriptions.get(),

@@ -4,7 +4,7 @@
 //! a `Cause` has skipped its row, and has left the deadband as it was.
 
 use edge_site::headers::VIA;
-use routes::Partial;
+use routes::{Partial, guarding_inputs};
 use siphasher::sip128::SipHasher13;
 
 use super::{Message, keyed};
@@ -121,7 +121,8 @@ impl Message<'_> {
                     own_time_ms: row.own_time_ms.or(start_ms.filter(|_| windows_ms > 0)),
                     partial: self.partial(),
                 };
-                let message = outlet.message([topic, payload, via], dating, self.step)?;
+                let inputs = self.view.covered_by().collect();
+                let message = outlet.message([topic, payload, via], inputs, dating, self.step)?;
                 if let Some(deadband) = &mut self.deadband {
                     let fits = deadband.write(key, row.timestamp_ms, self.step, self.steps);
                     fits.ok_or(Cause::KeysMax)?;
@@ -190,8 +191,11 @@ impl Message<'_> {
             .map_or(Vec::new(), |it| it.snapshot());
         let pending = ([&topic[..], payload, via], &snapshot[..]);
         let input_topic = row.topic.unwrap_or_default();
+        let mut inputs = guarding_inputs(topic, self.view.covered_by().collect());
+        inputs.retain(|it| *it != input_topic);
+        inputs.insert(0, input_topic);
         self.timers
-            .start(self.now, key, pending, input_topic, self.step)
+            .start(self.now, key, pending, &inputs, self.step)
     }
 
     fn content(&self, row: &Row<'_>) -> Result<[Vec<u8>; 3], Cause> {

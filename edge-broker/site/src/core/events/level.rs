@@ -2,7 +2,7 @@
 //!
 //! A system update may be rolled back automatically, and the older program must then still be able
 //! to read the log. So the level is not raised until all gateways have run the new program for an
-//! hour, unless a command needs the new level.
+//! hour.
 
 use crate::core::SiteCore;
 use crate::model::{Level, Now};
@@ -34,15 +34,17 @@ impl<T> SiteCore<T> {
         }
     }
 
-    /// Raises the level early because a command needs it. Returns whether this gateway is raising
-    /// it.
-    pub(crate) fn handle_level_needed(&mut self, now: Now) -> bool {
-        let is_possible = self.readable_level() > Some(self.replica.state.level);
-        let raises = is_possible && (self.leads() || self.is_alone());
-        if raises {
-            self.level_due_ms = Some(now.mono_ms);
-            self.follow_level(now);
+    /// How long it takes until the log has the level `needed`. Returns `None` while a gateway is
+    /// not known to support that level.
+    pub(crate) fn level_wait_ms(&self, now: Now, needed: Level) -> Option<u64> {
+        if self.replica.state.level >= needed {
+            return Some(0);
         }
-        raises
+        if self.readable_level()? < needed {
+            return None;
+        }
+        // The leader's hour decides, and the others do not know when that began.
+        let due_ms = self.level_due_ms.filter(|_| self.leads());
+        Some(due_ms.map_or(KEEP_MS, |due_ms| due_ms.saturating_sub(now.mono_ms)))
     }
 }

@@ -56,6 +56,7 @@ fn causes_keep_their_stored_numbers() {
         (LossCause::NotPermitted, 11),
         (LossCause::OverwrittenUnread, 21),
         (LossCause::NoFields, 22),
+        (LossCause::WithheldCopy, 23),
     ];
     for (cause, number) in numbers {
         assert_eq!(postcard::to_vec(&cause).ok(), Some(vec![number]));

@@ -1,7 +1,6 @@
 //! Changes the settings of a running site.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use super::Site;
 use super::start::check_uplinks;
@@ -10,24 +9,14 @@ use crate::model::{Level, OpenError, SiteConfig};
 use crate::shell::inbox::Event;
 use crate::shell::jobs::Job;
 
-/// The longest that a command waits for a new format level to be committed.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(10);
-
 impl Site {
-    /// Raises the log's format level now instead of an hour after an update, and waits for the
-    /// commit. It does nothing at a follower, or while any gateway of the site is not known to be
-    /// updated.
-    pub async fn raise_level(&self) {
+    /// The longest time until [`knows_marks`](Site::knows_marks) holds, or `None` while a gateway
+    /// of the site is not known to be updated.
+    pub async fn marks_wait_ms(&self) -> Option<u64> {
         let (sender, receiver) = smol::channel::bounded(1);
-        self.shared().inbox.post(Event::LevelNeeded(sender));
-        let is_rising = receiver.recv().await == Ok(true);
-        let (level, begun) = (self.shared().config.level, Instant::now());
-        while is_rising
-            && begun.elapsed() < LEVEL_TIMEOUT
-            && self.ask(move |state| state.level < level).await == Ok(true)
-        {
-            smol::Timer::after(Duration::from_millis(10)).await;
-        }
+        let question = Event::LevelWait(Level::DELIVERIES, sender);
+        self.shared().inbox.post(question);
+        receiver.recv().await.ok().flatten()
     }
 
     /// Whether every gateway that reads the log knows the marks of imported history and of copies.
