@@ -23,15 +23,19 @@ type Topics = HashSet<Box<[u8]>>;
 
 /// Starts the corrections that have become necessary. Runs once a second.
 pub(crate) fn correct_subscribers(hub: &Arc<Hub>) {
-    let all = hub.retained.index().poll_corrections();
+    let all = hub.retained.index().due_corrections();
     if all.is_empty() {
         return;
     }
     let hub = hub.clone();
     let correct_all = async move {
         let unretained = ending_unretained(&hub, all.iter().map(|it| it.0.clone()).collect()).await;
-        for (topic, last_sent) in all.iter().filter(|it| !unretained.contains(&it.0)) {
-            correct(&hub, topic, *last_sent).await;
+        for (topic, last_sent) in all {
+            if unretained.contains(&topic) {
+                hub.retained.index().corrections.take(&topic, last_sent);
+            } else {
+                correct(&hub, &topic, last_sent).await;
+            }
         }
     };
     base::spawn(correct_all).detach();
@@ -56,15 +60,16 @@ async fn correct(hub: &Hub, topic: &[u8], last_sent: Digest) {
     hub.retained.caught_up(hub.retained.now()).await;
     let find = || hub.retained.index().find(topic, Moment::MAX);
     let before = find();
-    let mut message = match hub.retained.lookup(topic, &hub.expiry).await {
+    let current = hub.retained.lookup(topic, &hub.expiry).await;
+    // Subscribers must not go back behind a message that came during the read, nor get it twice.
+    if find() != before || !hub.retained.index().corrections.take(topic, last_sent) {
+        return;
+    }
+    let mut message = match current {
         Ok(Some(current)) => Message::clone(&current),
         Ok(None) if before.is_none() => Message::clearing(topic),
         _ => return,
     };
-    if find() != before {
-        // Subscribers must not go back behind a message that came during the read.
-        return (hub.retained.index().corrections).handle_sent(topic, last_sent);
-    }
     if Digest::of(&message.publish.payload) == last_sent {
         return;
     }

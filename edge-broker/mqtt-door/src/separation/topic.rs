@@ -73,8 +73,15 @@ impl Corrections {
         self.0.is_empty()
     }
 
-    /// Takes the topics whose value `is_decided`, each with the payload that was sent last.
-    pub(crate) fn poll(&mut self, is_decided: impl Fn(&[u8]) -> bool) -> Vec<(Box<[u8]>, Digest)> {
-        Vec::from_iter(self.0.extract_if(.., |topic, _| is_decided(topic)))
+    /// The topics whose value `is_decided`, each with the payload that was sent last. They stay
+    /// until they are taken, so that a new message can still make their correction needless.
+    pub(crate) fn due(&self, is_decided: impl Fn(&[u8]) -> bool) -> Vec<(Box<[u8]>, Digest)> {
+        let due = self.0.iter().filter(|(topic, _)| is_decided(topic));
+        Vec::from_iter(due.map(|(topic, payload)| (topic.clone(), *payload)))
+    }
+
+    /// Ends the correction of a topic. Returns false if another message has been sent meanwhile.
+    pub(crate) fn take(&mut self, topic: &[u8], last_sent: Digest) -> bool {
+        self.0.get(topic) == Some(&last_sent) && self.0.remove(topic).is_some()
     }
 }

@@ -156,10 +156,10 @@ impl RetainedIndex {
         Some(birth.map_or(next_frame, |it| it.since.frame.min(next_frame)))
     }
 
-    /// Takes the corrections that are due, each with the payload that the subscribers had last.
-    pub(crate) fn poll_corrections(&mut self) -> Vec<(Box<[u8]>, Digest)> {
+    /// The corrections that are due, each with the payload that the subscribers had last.
+    pub(crate) fn due_corrections(&self) -> Vec<(Box<[u8]>, Digest)> {
         let is_ahead = |topic: &[u8]| self.entries.get(topic)?.ahead(self.append);
-        self.corrections.poll(|topic| is_ahead(topic).is_none())
+        self.corrections.due(|topic| is_ahead(topic).is_none())
     }
 
     pub(crate) fn has_spooled(&self) -> bool {

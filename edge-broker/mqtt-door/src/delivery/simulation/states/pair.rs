@@ -502,7 +502,8 @@ impl Pair {
         if self.dispatched < self.committed {
             return;
         }
-        for (topic, last_sent) in self.gateway(FOLLOWER).index.poll_corrections() {
+        for (topic, last_sent) in self.gateway(FOLLOWER).index.due_corrections() {
+            (self.gateway(FOLLOWER).index.corrections).take(&topic, last_sent);
             let topic = if *topic == *VALVE.as_bytes() {
                 VALVE
             } else {
