@@ -13,7 +13,7 @@ mod request;
 mod subject;
 
 use libfuzzer_sys::fuzz_target;
-use request::Body;
+use request::{Body, Purpose};
 
 // The parser needs only this type of the package `history`, which would bring the whole log along.
 extern crate self as history;
@@ -49,7 +49,8 @@ fn check_head(bytes: &[u8]) {
         assert!(parsed.body != Body::Chunked && parsed.body.declared_bytes() == 0);
     } else {
         assert!(!matches!(parsed.body, Body::Undeclared { .. }));
-        assert!(!parsed.has_fields || parsed.body != Body::Length(0));
+        let publishes_fields = parsed.has_fields && parsed.purpose == Purpose::Publish;
+        assert!(!publishes_fields || parsed.body != Body::Length(0));
     }
     let has = |wanted| names.iter().any(|name| name == wanted);
     assert!(!has("retain"));
