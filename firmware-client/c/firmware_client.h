@@ -83,9 +83,9 @@ void fw_require_sealed(fw_client *client);
 int fw_topic(fw_client *client, const char *name);
 
 /* Asks for the commands of a topic; + and # stand for any level and for all that follow. Returns 0 or
- * FW_FULL. In the middle of a session, the client starts a new one to tell the gateway. After a reset,
- * subscribe before the first fw_drive, because the gateway drops the waiting commands that no filter of
- * a session matches. The gateway's log names a filter that the device may not use. */
+ * FW_FULL. In the middle of a session, the client starts a new one to tell the gateway. The commands that
+ * wait for the filter are kept until the device has run without it for ten minutes, or for 30 s if they
+ * hold up others. The gateway's log names a filter that the device may not use. */
 int fw_subscribe(fw_client *client, const char *filter);
 
 /* Queues a message. Returns 0, FW_FULL until something is acknowledged, FW_TOO_LARGE, or FW_INVALID

@@ -188,9 +188,9 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     /// Subscribes to the commands that match `filter`, which may contain `+` and `#`. There can be
     /// up to four filters. A filter that the client already has changes nothing.
     ///
-    /// In the middle of a session, the client starts a new one to tell the gateway. After a reset,
-    /// subscribe before the first `drive`, because the gateway drops the waiting commands that no
-    /// filter of a session matches.
+    /// In the middle of a session, the client starts a new one to tell the gateway. The commands
+    /// that wait for the filter are kept until the device has run without it for ten minutes, or
+    /// for 30 s if they hold up others.
     pub fn subscribe(&mut self, filter: &'a str) -> Result<(), PublishError> {
         if self.session.filters.contains(&filter) {
             return Ok(());

@@ -356,6 +356,33 @@ fn a_device_that_wakes_often_at_an_island_gets_all_commands_afterwards() {
     assert_eq!(obey_until(&mut pump, 2, "stop"), commands);
 }
 
+#[test]
+fn a_device_that_subscribes_late_at_an_island_gets_the_commands_of_a_session_unknown_there() {
+    let mut plant = Plant::new(2, SETTINGS);
+    plant.lan.entrance(CLIENTS)();
+    let mut sender = Client::connect(Lan::door(1), &Hello::v3("sender"));
+    (plant.gateway(1)).ask(&[
+        "device", "add", "pump", "--key", KEY_HEX, "--allow", COMMANDS,
+    ]);
+    plant.wait_until_whole();
+    Sensor::new("pump").drive_until(device_door(2), |it| it.client.is_open());
+    plant.stop(2);
+    let mut pump = Sensor::new("pump");
+    pump.client.subscribe(COMMANDS).unwrap();
+    pump.drive_until(device_door(1), |it| it.client.is_open());
+    pump.cut();
+    sender.publish_acked("cmd/pump", b"start");
+    Absence::LatePort.open_doors(&mut plant);
+    let mut pump = Sensor::new("pump");
+    pump.drive_until(device_door(2), |it| it.client.is_open());
+    Absence::LatePort.end(&plant);
+    plant.wait_until_whole();
+    pump.client.subscribe(COMMANDS).unwrap();
+    pump.drive_until(device_door(2), |it| it.client.is_open());
+    sender.publish_acked("cmd/pump", b"stop");
+    assert_eq!(obey_until(&mut pump, 2, "stop"), ["start", "stop"]);
+}
+
 /// A pair with two retained values, a client at gw1, and a device that asks for retained messages.
 fn pair_with_setpoints() -> (Plant, Client, Sensor<'static>) {
     let plant = Plant::new(2, SETTINGS);

@@ -303,6 +303,9 @@ impl Client {
 
     fn handle_closed(&mut self, reason: Reason) {
         log::debug!("device {}: {reason:?}", self.name());
+        if let (Reason::Bye, Some(open)) = (&reason, &self.open) {
+            self.door.commands.note_finished(&open.numbers.device);
+        }
         let (reason, description) = match reason {
             Reason::Bye => (OfflineReason::Disconnect, "the device hung up"),
             Reason::Silent => (
@@ -668,7 +671,8 @@ impl Client {
     }
 
     /// Records whether the device has sent anything. Periodically also checks that the device is
-    /// still registered, and which of its messages have reached central.
+    /// still registered, which of its messages have reached central, and whether it has given up a
+    /// filter.
     pub async fn run_checks(&mut self, session: &mut Session, now_ms: u64) -> Result<(), End> {
         let before = std::mem::replace(&mut self.frames, session.counters().frames);
         if let Some(open) = self.open.as_ref().filter(|_| before != self.frames) {
@@ -686,6 +690,12 @@ impl Client {
         open.check(&self.door).await?;
         open.lease.follow_presence(&self.door.broker);
         session.handle_central(open.central.reached(&self.door));
+        let (commands, name) = (&self.door.commands, &open.numbers.device);
+        if let Some(remaining) = commands.check_lapsed(name) {
+            // The search for the next command may be about to store the old filters.
+            open.next_command = None;
+            Box::pin(commands.keep_only(name, &remaining)).await;
+        }
         Ok(())
     }
 }

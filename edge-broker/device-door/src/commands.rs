@@ -10,6 +10,7 @@
 //! subscribers, and a transaction's records come with the frame that commits it.
 
 mod drops;
+mod lapsed;
 mod mailboxes;
 mod missed;
 mod resume;
@@ -29,6 +30,7 @@ use mqtt_door::Broker;
 use routes::Kind;
 use smol::channel::{Receiver, Sender, bounded};
 
+use self::lapsed::with_lapsed;
 pub use self::mailboxes::Command;
 use self::mailboxes::{Mailboxes, Message, Starts};
 use self::missed::Unsettled;
@@ -68,7 +70,8 @@ pub enum Delivery {
 /// The state of a mailbox.
 enum MailboxState {
     Command(Command),
-    /// The mailbox is empty. The receiver is notified when a command arrives.
+    /// The mailbox is empty, or has only commands of lapsed filters. The receiver is notified when
+    /// a command arrives.
     Empty(Receiver<()>),
     /// Further commands must be read from the log, starting at this position.
     Behind(Refill),
@@ -227,6 +230,7 @@ impl Commands {
     }
 
     /// Subscribes a device to these filters, for new messages and those already queued for it.
+    /// Its other filters lapse (`lapsed`).
     ///
     /// `received` is the last command that the device remembers executing. A new subscription is
     /// stored before this function returns, unless the gateway may lack frames (`missed`).
@@ -238,8 +242,46 @@ impl Commands {
     ) -> Result<(), Refused> {
         self.defer_if_missed(name, received);
         self.resume(name, received).await?;
-        self.set_filters(name, filters, received, LossCause::Unsubscribed)
-            .await
+        let stored = lock(&self.mailboxes).known(name).unzip().0;
+        let all = with_lapsed(&stored.unwrap_or_default().filters, filters);
+        self.set_filters(name, &all, received, LossCause::Unsubscribed)
+            .await?;
+        if let Some(mailbox) = lock(&self.mailboxes).of(name) {
+            mailbox.note_named(filters, Instant::now());
+        }
+        if let Some(remaining) = self.check_lapsed(name) {
+            Box::pin(self.keep_only(name, &remaining)).await;
+        }
+        Ok(())
+    }
+
+    /// Notes that a device is connected. If it has given up filters by now, returns the others, for
+    /// `keep_only`. The filters of a deferred session stay, because they are not all known.
+    pub fn check_lapsed(&self, name: &str) -> Option<Vec<String>> {
+        let is_deferred = self.deferred_after(name).is_some();
+        let mut mailboxes = lock(&self.mailboxes);
+        let mailbox = mailboxes.of(name)?;
+        mailbox.lapsed.handle_seen(Instant::now());
+        if is_deferred {
+            return None;
+        }
+        mailbox.remaining_filters()
+    }
+
+    /// Drops the other filters of a device, and the commands that wait for them. If that cannot be
+    /// stored now, `check_lapsed` reports it again.
+    pub async fn keep_only(&self, name: &str, filters: &[String]) {
+        let stored = self.set_filters(name, filters, 0, LossCause::Unsubscribed);
+        if let Err(why) = stored.await {
+            log::debug!("device {name} keeps its old filters for now: {why}");
+        }
+    }
+
+    /// Notes that a device has ended its session because it had nothing more to do.
+    pub fn note_finished(&self, name: &str) {
+        if let Some(mailbox) = lock(&self.mailboxes).of(name) {
+            mailbox.lapsed.handle_finished();
+        }
     }
 
     /// Replaces a device's filters. Queued commands that no longer match are counted as lost under
@@ -288,7 +330,17 @@ impl Commands {
     }
 
     fn open_mailbox(&self, name: &str, session: Session, from: LogPosition, starts: Starts) {
-        let mut mailboxes = lock(&self.mailboxes);
+        self.open_among(&mut lock(&self.mailboxes), name, session, from, starts);
+    }
+
+    fn open_among(
+        &self,
+        mailboxes: &mut Mailboxes,
+        name: &str,
+        session: Session,
+        from: LogPosition,
+        starts: Starts,
+    ) {
         if mailboxes.is_empty() {
             // There were no subscribers, so earlier frames need no scan.
             mailboxes.scanned_to = mailboxes.scanned_to.max(from.frame);
@@ -301,6 +353,7 @@ impl Commands {
     /// Drops everything that waits for a revoked device.
     pub async fn forget(&self, name: &str) -> Result<(), Refused> {
         self.forget_retained(name);
+        self.note_revoked(name);
         self.take_over_session(name).await;
         self.set_filters(name, &[], 0, LossCause::SessionDeleted)
             .await
@@ -325,6 +378,9 @@ impl Commands {
                 MailboxState::Command(command) if self.has_expired(&command) => {
                     self.expire(name, command).await
                 }
+                MailboxState::Command(command) if self.is_lapsed(name, &command) => {
+                    smol::Timer::after(WITHHELD_POLL).await;
+                }
                 MailboxState::Command(command) => {
                     if let Some(mailbox) = lock(&self.mailboxes).of(name) {
                         mailbox.offered_frame = command.position.frame;
@@ -345,6 +401,11 @@ impl Commands {
                 MailboxState::Unknown => return std::future::pending().await,
             }
         }
+    }
+
+    fn is_lapsed(&self, name: &str, command: &Command) -> bool {
+        let mut mailboxes = lock(&self.mailboxes);
+        mailboxes.of(name).is_some_and(|it| it.is_lapsed(command))
     }
 
     fn has_expired(&self, command: &Command) -> bool {
@@ -377,7 +438,7 @@ impl Commands {
             return MailboxState::Unknown;
         };
         match (mailbox.waiting.front(), mailbox.resume_from) {
-            (Some(first), _) => MailboxState::Command(Command {
+            (Some(first), _) if mailbox.may_have_named() => MailboxState::Command(Command {
                 id: mailbox.session.done + 1,
                 ..first.clone()
             }),
@@ -385,7 +446,7 @@ impl Commands {
                 id: mailbox.id,
                 from,
             }),
-            (None, None) => MailboxState::Empty(mailbox.wakeup.1.clone()),
+            _ => MailboxState::Empty(mailbox.wakeup.1.clone()),
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Instant;
 
 use door::Trie;
 use edge_site::heap::block_bytes;
@@ -10,6 +11,8 @@ use edge_site::state::Session;
 use edge_site::{Gauge, Held, LogPosition, TopicId, headers};
 use routes::{Kind, View};
 use smol::channel::{Receiver, Sender, bounded};
+
+use super::lapsed::Lapsed;
 
 /// The most commands held in memory for one device. Later ones are read from the log again.
 const WAITING_MAX: usize = 32;
@@ -95,6 +98,8 @@ pub struct Mailbox {
     pub name: String,
     pub session: Session,
     starts: Starts,
+    /// The filters of `session` that the device has not named when it last connected.
+    pub lapsed: Lapsed,
     pub waiting: VecDeque<Command>,
     /// The position at which to resume reading the log, if some pending commands are not in memory.
     pub resume_from: Option<LogPosition>,
@@ -158,6 +163,9 @@ impl Mailboxes {
             self.filters.insert(filter.as_bytes(), self.next_id, ());
         }
         let position = Some(from);
+        let lapsed = previous.as_ref().map(|previous| previous.lapsed.clone());
+        let mut lapsed = lapsed.unwrap_or_default();
+        lapsed.keep_only(&session.filters);
         let mailbox = Mailbox {
             id: self.next_id,
             name: name.to_owned(),
@@ -166,6 +174,7 @@ impl Mailboxes {
                 ..session
             },
             starts,
+            lapsed,
             waiting: VecDeque::new(),
             resume_from: (from.frame < self.first_unscanned()).then_some(from),
             has_gap: false,
@@ -336,6 +345,53 @@ impl Mailbox {
     /// scan.
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty() || self.resume_from.is_some() || self.is_ahead || self.skips > 0
+    }
+
+    /// Notes the filters with which the device has opened a session. The others lapse.
+    pub fn note_named(&mut self, named: &[String], now: Instant) {
+        (self.lapsed).handle_opened(&self.session.filters, named, now);
+    }
+
+    /// The filters with which the device last opened a session.
+    pub fn named(&self) -> impl Iterator<Item = &String> {
+        let filters = self.session.filters.iter();
+        filters.filter(|filter| !self.lapsed.has(filter))
+    }
+
+    /// Whether only lapsed filters match a command.
+    pub fn is_lapsed(&self, command: &Command) -> bool {
+        let topic = command.topic.as_bytes();
+        !(self.named()).any(|filter| door::filter_matches(filter.as_bytes(), topic))
+    }
+
+    /// Whether the device may have commands to get, now or behind those of a lapsed filter.
+    pub fn may_have_named(&self) -> bool {
+        let may_be_in_log = self.resume_from.is_some() && self.named().next().is_some();
+        may_be_in_log || self.waiting.iter().any(|command| !self.is_lapsed(command))
+    }
+
+    /// Returns the filters that remain, if the device has given up any.
+    pub fn remaining_filters(&self) -> Option<Vec<String>> {
+        // The session has one position, so commands cannot pass each other. After a restart, a new
+        // filter would also get the older messages from that position on.
+        let is_in_the_way = |first: &Command| {
+            let has_new_filter = self
+                .starts
+                .iter()
+                .any(|(_, at)| *at >= first.position.frame);
+            self.is_lapsed(first) && (self.may_have_named() || has_new_filter)
+        };
+        let is_urgent = self.waiting.front().is_some_and(is_in_the_way);
+        let is_given_up = |filter: &String| self.lapsed.is_given_up(filter, is_urgent);
+        let filters = &self.session.filters;
+        let remaining = || {
+            filters
+                .iter()
+                .filter(|it| !is_given_up(it))
+                .cloned()
+                .collect()
+        };
+        filters.iter().any(is_given_up).then(remaining)
     }
 
     /// Whether commands that the device has executed may still be found in the log.

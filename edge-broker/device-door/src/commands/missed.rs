@@ -12,6 +12,7 @@ use edge_site::state::Session;
 use edge_site::{AppendRequest, LogPosition, RoundTrip};
 use firmware_client::wire::up::RetainedRequest;
 
+use super::lapsed::with_lapsed;
 use super::mailboxes::History;
 use super::{Command, Commands, request_to_store};
 
@@ -27,6 +28,8 @@ pub(super) struct Unsettled {
     /// Whether it was sent a command since. That may have been an old one, so it has to get the
     /// later ones as well.
     has_had_command: bool,
+    /// Whether it was revoked since, so that no filter of its stored session may remain.
+    is_revoked: bool,
 }
 
 impl Commands {
@@ -40,6 +43,7 @@ impl Commands {
             received,
             after,
             has_had_command: false,
+            is_revoked: false,
         };
         (lock(&self.unsettled).entry(name.to_owned())).or_insert(unsettled);
         // If the channel is full, a signal is already pending.
@@ -64,6 +68,12 @@ impl Commands {
         }
     }
 
+    pub(super) fn note_revoked(&self, name: &str) {
+        if let Some(unsettled) = lock(&self.unsettled).get_mut(name) {
+            unsettled.is_revoked = true;
+        }
+    }
+
     /// Settles the deferred sessions whenever the gateway has caught up, until the site stops.
     pub(super) async fn settle_deferred(&self) {
         while self.deferred.1.recv().await.is_ok()
@@ -83,6 +93,9 @@ impl Commands {
         };
         let moments: Vec<Instant> = all.iter().map(|(_, one)| one.made).collect();
         let starts = self.site.frames_at(trip, after, &moments).await;
+        for (name, _) in all.iter().filter(|(_, one)| !one.is_revoked) {
+            self.adopt_unnamed(name).await;
+        }
         // The shared scan begins with the first mailbox.
         if !lock(&self.mailboxes).is_empty() {
             self.catch_up().await;
@@ -99,13 +112,44 @@ impl Commands {
         }
     }
 
+    /// Opens a mailbox for a device that has named no filter, if the missed frames have given it a
+    /// session. All of its filters lapse.
+    async fn adopt_unnamed(&self, name: &str) {
+        let Some(stored) = self.stored_session(name).await else {
+            return;
+        };
+        let mut mailboxes = lock(&self.mailboxes);
+        if mailboxes.of(name).is_some() {
+            return;
+        }
+        self.open_among(
+            &mut mailboxes,
+            name,
+            stored.session,
+            stored.position,
+            Vec::new(),
+        );
+        if let Some(mailbox) = mailboxes.of(name) {
+            mailbox.note_named(&[], Instant::now());
+        }
+    }
+
+    /// The session of a device in memory, with only the filters that it has named.
+    fn own_session(&self, name: &str) -> Option<Session> {
+        let mut mailboxes = lock(&self.mailboxes);
+        let mailbox = mailboxes.of(name)?;
+        Some(Session {
+            filters: mailbox.named().cloned().collect(),
+            ..mailbox.session
+        })
+    }
+
     /// Merges the two sessions of a device whose new filters begin after the frame `start`. Returns
     /// the request that stores the result, unless neither has filters.
     async fn settle_one(&self, name: &str, start: u64) -> Option<AppendRequest> {
         let stored = self.stored_session(name).await;
         let unsettled = *lock(&self.unsettled).get(name)?;
-        let own = lock(&self.mailboxes).of(name).map(|it| it.session.clone());
-        if let Some(own) = &own
+        if let Some(own) = self.own_session(name)
             && start > unsettled.after
             && self.wants_retained(name)
         {
@@ -113,7 +157,7 @@ impl Commands {
             (self.queue_retained(name, filters, RetainedRequest::All)).await;
         }
         let unsettled = lock(&self.unsettled).remove(name)?;
-        let Some(own) = lock(&self.mailboxes).of(name).map(|it| it.session.clone()) else {
+        let Some(mut own) = self.own_session(name) else {
             return stored.map(|_| request_to_store(name, None));
         };
         let stored = stored.map(|stored| Session {
@@ -123,8 +167,15 @@ impl Commands {
         let known = stored.as_ref().map_or(&[][..], |stored| &stored.filters);
         let new = own.filters.iter().filter(|filter| !known.contains(filter));
         let starts = new.map(|filter| (filter.clone(), start)).collect();
+        let kept = if unsettled.is_revoked { &[] } else { known };
+        let named = std::mem::take(&mut own.filters);
+        own.filters = with_lapsed(kept, &named);
 
         let mut mailboxes = lock(&self.mailboxes);
+        if own.filters.is_empty() {
+            mailboxes.close(name);
+            return stored.map(|_| request_to_store(name, None));
+        }
         match &stored {
             Some(stored) if !unsettled.has_had_command => {
                 let session = Session {
@@ -140,7 +191,9 @@ impl Commands {
             Some(_) => mailboxes.open(name, own.clone(), own.place?, starts),
             None => mailboxes.open(name, own, LogPosition::start_of(start + 1), Vec::new()),
         }
-        let mut session = mailboxes.of(name)?.session.clone();
+        let mailbox = mailboxes.of(name)?;
+        mailbox.note_named(&named, Instant::now());
+        let mut session = mailbox.session.clone();
         session.done = session.done.saturating_sub(mailboxes.pending_skips(name));
         Some(request_to_store(name, Some(session)))
     }
