@@ -23,6 +23,10 @@ uplink::link_settings! {
         client_id: String = "{site}".into(), Text,
             "The client id at the other broker. No other site may use the same one. {site} stands \
              for site.name.";
+        local_client_id: String = String::new(), Text,
+            "The local_clientid of the Mosquitto bridge that this uplink replaces. The uplink \
+             sends what import mosquitto-db finds queued under that id. If it is empty, the id is \
+             \"local.\" followed by client_id, as in Mosquitto.";
         #[serde(with = "settings::some_text")]
         version: Option<MqttVersion> = None, Choice(MqttVersion::NAMES),
             "The version of MQTT: \"5\", \"3.1.1\" or \"auto\", which uses 5 if the broker speaks \

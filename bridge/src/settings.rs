@@ -24,6 +24,8 @@ pub(super) struct Settings {
     pub(super) mapping: Mapping,
     pub(super) addresses: Vec<Address>,
     pub(super) client_id: String,
+    /// The id under which a Mosquitto queued messages for the bridge that this uplink replaces.
+    pub(super) local_client_id: String,
     pub(super) site: String,
 }
 
@@ -72,12 +74,18 @@ pub(super) struct Login {
 impl Settings {
     pub(super) fn new(config: UpstreamConfig, name: &str, site: &str) -> Settings {
         let addresses = config.mqtt.iter().flat_map(|url| Address::parse(url));
+        let client_id = with_site(&config.client_id, site);
+        let local_client_id = match config.local_client_id.as_str() {
+            "" => format!("local.{client_id}"),
+            id => id.to_owned(),
+        };
         Settings {
             label: Label::mqtt(name),
             limits: Limits::of(&config),
             mapping: Mapping::new(&config, name, site),
             addresses: addresses.collect(),
-            client_id: with_site(&config.client_id, site),
+            client_id,
+            local_client_id,
             site: site.to_owned(),
             config,
         }

@@ -146,3 +146,52 @@ fn the_upstream_of_a_mosquitto_sees_the_same_topics_from_the_gateway() {
     assert_eq!(state.receive(), connected.replace(" 1 ", " 0 "));
     proved!("a gateway for a Mosquitto with a bridge: the same 12 topics on both sides");
 }
+
+/// Two bridges have the same topics, and only one of them is down.
+#[test]
+fn the_queue_of_a_bridge_with_a_local_client_id_reaches_its_broker_and_no_other() {
+    let (dirs, near, data) = ([scratch(), scratch()], scratch(), scratch());
+    let start = |dir: &Path| Mosquitto::without_accounts(dir, "allow_anonymous true\n");
+    let brokers = dirs.each_ref().map(|dir| start(dir.path()));
+    let relays = (brokers.each_ref()).map(|it| Upstream::at(it.address, "3.1.1").relay().0);
+    let mut offices = (brokers.each_ref()).map(|it| Subscriber::new(it.address, &["plant/#"]));
+    let mut lines = format!(
+        "allow_anonymous true\npersistence true\npersistence_location {}/\n",
+        near.path().display()
+    );
+    for (name, relay) in ["east", "west"].iter().zip(&relays) {
+        lines += &format!(
+            "connection {name}\naddress {}\nlocal_clientid to-{name}\n\
+             notification_topic plant/state/{name}\ntopic plant/door out 1\n",
+            relay.address
+        );
+    }
+    let old = Mosquitto::without_accounts(near.path(), &lines);
+    offices[0].until("plant/state/east 1 (retained)");
+    offices[1].until("plant/state/west 1 (retained)");
+    relays[0].take_down();
+    publisher(old.address).publish_acked("plant/door", b"queued");
+    offices[1].until("plant/door queued");
+    // West acknowledges in order, so at most this message is in flight when Mosquitto stops.
+    publisher(old.address).publish_acked("plant/door", b"second");
+    offices[1].until("plant/door second");
+    let config = old.config.clone();
+    old.stop();
+
+    let made = tools::stdout_of(program().args(["import", "mosquitto"]).arg(config));
+    let setup = Setup::on(data.path()).listeners(&made);
+    let gateway = setup.args(&["--kafka", "127.0.0.1:0"]).start();
+    let database = near.path().join("mosquitto.db").display().to_string();
+    ask_on(data.path(), &["import", "mosquitto-db", &database]);
+    relays[0].bring_up();
+    publisher(gateway.mqtt()).publish_acked("plant/door", b"new");
+    let [east, west] = offices.map(|mut office| office.until("plant/door new"));
+    let doors = east.iter().filter(|it| it.starts_with("plant/door"));
+    assert!(
+        doors.eq(["plant/door queued", "plant/door second"]),
+        "{east:?}"
+    );
+    assert!(!west.contains(&"plant/door queued".to_owned()), "{west:?}");
+    let filters = gateway.command("subscriptions");
+    assert!(!filters.contains("plant/door"), "{filters}");
+}

@@ -177,11 +177,11 @@ pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
 /// Whether a record's list of recipients, if it has one, allows the uplink to send it.
 ///
 /// A record with named recipients was imported from Mosquitto's queues. It is sent if it was queued
-/// for the Mosquitto bridge with this uplink's client id. A record with an empty list dates from
+/// for the Mosquitto bridge that this uplink replaces. A record with an empty list dates from
 /// before its gateway joined the site, and was waiting for an uplink.
 pub(super) fn is_for_uplink(bridge: &Bridge, record: &MqttRecord) -> bool {
-    let bridge_id = || format!("local.{}", bridge.settings.client_id);
-    record.only_for.is_none_or(<[u8]>::is_empty) || record.is_for(bridge_id().as_bytes())
+    let bridge_id = bridge.settings.local_client_id.as_bytes();
+    record.only_for.is_none_or(<[u8]>::is_empty) || record.is_for(bridge_id)
 }
 
 /// Reads the next page of the retained messages that existed at `moment`. Returns `None` if the log

@@ -10,7 +10,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
 
-use admin::api::{MESSAGE_BODY_BYTES_MAX, StoredMessage, StoredSession, TakeOver, TakenOver, path};
+use admin::api::{
+    MESSAGE_BODY_BYTES_MAX, Setting, StoredMessage, StoredSession, TakeOver, TakenOver, path,
+};
 use admin::client::Gateway;
 use host::failure::{Exit, Failure};
 use host::machine;
@@ -30,7 +32,7 @@ const ENVELOPE_BYTES: usize = 100;
 pub fn run(args: &MosquittoDbArgs) -> Result<ExitCode, Failure> {
     let file = &args.file;
     let bytes = std::fs::read(file).map_err(|error| cannot_read(args, &error))?;
-    let database = import::read_database(&bytes).map_err(|unreadable| {
+    let mut database = import::read_database(&bytes).map_err(|unreadable| {
         let text = format!("{unreadable}: {}", file.display());
         Failure::io(text).fix(unreadable.remedy())
     })?;
@@ -38,10 +40,19 @@ pub fn run(args: &MosquittoDbArgs) -> Result<ExitCode, Failure> {
         check_is_newest(file, database.is_final)?;
     }
     let gateway = args.common.gateway()?;
+    let settings: Vec<Setting> = gateway.ask(path::SETTINGS, &())?;
+    database.note_bridges(&local_client_ids(&settings));
     let mut summary = Summary::default();
     let stored = import::stored(&database, base::wall_ms() / 1000, &mut summary);
     take_over(&gateway, stored, &mut summary)?;
     args.common.answer(&summary, Summary::text)
+}
+
+/// The ids of the Mosquitto bridges that the gateway's uplinks name.
+fn local_client_ids(settings: &[Setting]) -> Vec<&str> {
+    let is_id = |it: &&Setting| it.key.ends_with(".local_client_id");
+    let ids = settings.iter().filter(is_id).flat_map(Setting::texts);
+    ids.filter(|id| !id.is_empty()).collect()
 }
 
 /// Returns the hint for a file that belongs to another user. It gives the program's full path,

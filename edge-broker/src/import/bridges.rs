@@ -116,6 +116,9 @@ impl Bridge<'_> {
         }
         let client_id = quoted(&block.client_id(host_name));
         keys.add("client_id", client_id, block.line("remote_clientid"));
+        if let Some(line) = block.line("local_clientid") {
+            keys.add("local_client_id", quoted(&line.value), Some(line));
+        }
         if let Some(line) = block.line("remote_username") {
             keys.add("user", quoted(&line.value), Some(line));
         }

@@ -30,6 +30,16 @@ pub struct Database<'f> {
     pub retained: Vec<u64>,
 }
 
+impl Database<'_> {
+    /// Marks the clients with these ids as bridges. Newer versions of Mosquitto store a bridge with
+    /// a `local_clientid` just like a client on a Unix socket.
+    pub fn note_bridges(&mut self, ids: &[&str]) {
+        for client in &mut self.clients {
+            client.is_bridge |= ids.contains(&client.id);
+        }
+    }
+}
+
 /// A message.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Message<'f> {
@@ -59,7 +69,8 @@ pub struct Client<'f> {
     pub expiry_s: u32,
     /// The Unix time in seconds at which the session expires, or 0 if that is unknown or never.
     pub ends_s: i64,
-    /// The client is the local end of one of Mosquitto's own bridges, with the default id.
+    /// The client is the local end of one of Mosquitto's own bridges. The file does not always
+    /// tell: see [`Database::note_bridges`].
     pub is_bridge: bool,
 }
 
@@ -292,13 +303,17 @@ impl<'f> Cursor<'f> {
         };
         self.skip_to_last(usize::from(id_bytes) + usize::from(user_bytes))?;
         let id = self.text(id_bytes)?;
+        // A bridge has port 0, because it uses no listener. Version 5 stores no port. Older
+        // versions of Mosquitto also give a bridge an expiry of 0, which no kept session has.
+        let is_bridge = match port {
+            Some(port) => port == 0 && (id.starts_with("local.") || expiry_s == 0),
+            None => id.starts_with("local.") && expiry_s == 0,
+        };
         Ok(Client {
             id,
             expiry_s,
             ends_s,
-            // A bridge has port 0, because it uses no listener. Version 5 stores no port, but gives
-            // a bridge an expiry of 0.
-            is_bridge: id.starts_with("local.") && port.map_or(expiry_s == 0, |port| port == 0),
+            is_bridge,
         })
     }
 }

@@ -56,7 +56,8 @@ const LOCAL_OF_UPLINKS: &str = "start backlog_age_s_max profile proxy proxy_pass
     bytes_per_s_max link_gb_per_month_max retry_ms_min retry_ms_max status_interval_s \
     in_flight_max read_back_bytes_max park_after_s linger_ms linger_ms_high compression \
     request_bytes_max message_bytes_max acks_timeout_s drain_jitter_s idle_s_max client_id \
-    version user password_file sas_key_file keep_alive_s session_expiry_s try_private \
+    local_client_id version user password_file sas_key_file keep_alive_s session_expiry_s \
+    try_private \
     messages_per_s_max packet_bytes_max topic_levels_max topic_bytes_max state_local_only \
     aws_credentials_file aws_profile aws_region bucket_in_host interval_s object_bytes_max folder \
     folder_bytes_max headers_file allow_plaintext timeout_s refused_retry_ms_max tcp_keep_alive_s";

@@ -16,6 +16,7 @@ const TRANSLATED: &[&str] = &[
     "bridge_protocol_version",
     "bridge_session_expiry_interval",
     "keepalive_interval",
+    "local_clientid",
     "notification_topic",
     "remote_clientid",
     "remote_password",
@@ -88,7 +89,6 @@ fn remedy(block: &Block, line: &Line) -> Option<&'static str> {
         "bridge_tls_version" if !["tlsv1.2", "tlsv1.3"].contains(&line.word()) => TLS_VERSION,
         "start_type" if line.word() != "automatic" => ALWAYS_ON,
         "bridge_bind_address" => BIND_ADDRESS,
-        "local_clientid" => LOCAL_ID,
         "local_username" | "local_password" => LOCAL_LOGIN,
         "bridge_certfile" | "bridge_keyfile" | "bridge_alpn" | "bridge_capath" => return None,
         "bridge_tls_version" | "start_type" | "bridge_psk" | "bridge_identity" => return None,
@@ -168,9 +168,6 @@ it, add `bridge_capath /etc/ssl/certs` and import again.";
 const TLS_VERSION: &str = "The uplink uses TLS 1.3 if the broker has it, and else TLS 1.2.";
 const ALWAYS_ON: &str = "An uplink is always connected, and connects again after every failure.";
 const BIND_ADDRESS: &str = "The routing table chooses the interface. Add a route to the broker.";
-const LOCAL_ID: &str = "\
-Messages that Mosquitto has queued under this id do not reach the uplink by `import mosquitto-db`.
-Stop Mosquitto only while its bridge is connected and has sent them.";
 const LOCAL_LOGIN: &str = "\
 An uplink does not log in at its own gateway. Its out and in lines alone decide what it may carry.";
 const IN_TURN: &str = "\

@@ -188,7 +188,6 @@ fn options_without_a_counterpart_are_named() {
         "bridge_protocol_version mqttv31",
         "bridge_bind_address 10.0.0.1",
         "local_username me",
-        "local_clientid me",
         "topic $SYS/# out 1",
         "topic a out 2",
         "topic b out 3",
