@@ -19,6 +19,7 @@ const IN_FLIGHT_V311: u16 = 20;
 pub(super) struct Granted {
     pub(super) in_flight_max: usize,
     pub(super) retain: bool,
+    pub(super) subscription_ids: bool,
     /// The broker's own limit for a packet.
     pub(super) packet_bytes_max: Option<u32>,
     /// The keep-alive that the broker imposes, whatever CONNECT has announced.
@@ -38,6 +39,7 @@ impl Granted {
                 .min(broker.receive_maximum.unwrap_or(u16::MAX))
                 .into(),
             retain: settings.limits.retain && !broker.refuses_retain,
+            subscription_ids: version == Version::V5 && !broker.refuses_subscription_ids,
             packet_bytes_max: broker.packet_bytes_max,
             keep_alive_s: broker.keep_alive_s.filter(|seconds| *seconds > 0),
         }

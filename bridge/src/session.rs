@@ -60,7 +60,6 @@ use self::outbox::Outbox;
 use self::persistence::{Persistence, Unanswered};
 use self::rate::Rate;
 use self::reconnect::Reconnect;
-use self::replay::REPLAY_MS;
 pub(super) use self::replay::Replayed;
 use self::resend::Resend;
 use self::retained::RetainedSet;
@@ -322,7 +321,7 @@ impl Session {
             ServerPacket::SubAck(pkid, codes) => {
                 if let Some(connection) = &mut self.connection {
                     connection.suback_at = Some(now);
-                    connection.replays_until = now + REPLAY_MS;
+                    connection.replay_time.handle_suback(now);
                 }
                 self.subscriptions.handle_answer(pkid, &codes, now)
             }

@@ -177,3 +177,8 @@ fn the_prefix_of_basic_ingest_does_not_count_towards_the_length_of_a_topic() {
     });
     assert_eq!(gateway.values("_dead_letter"), ["257"]);
 }
+
+#[test]
+fn an_unchanged_retained_message_is_told_from_the_replay() {
+    with_gateway("5", "", cases::unchanged_retained_message_is_no_replay);
+}

@@ -121,6 +121,11 @@ fn as_mosquittos_bridge(case: fn(SocketAddr, SocketAddr, &Relay)) {
 }
 
 #[test]
+fn an_unchanged_retained_message_is_told_from_mosquittos_replay() {
+    with_mosquitto("5", cases::unchanged_retained_message_is_no_replay);
+}
+
+#[test]
 fn allowed_messages_pass_denied_ones_as_with_mosquittos_bridge() {
     as_mosquittos_bridge(|here, there, _| {
         let mut office = Subscriber::new(there, &["north/plant/count"]);

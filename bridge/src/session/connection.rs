@@ -8,7 +8,7 @@ use uplink::Ms;
 
 use super::keep_alive::KeepAlive;
 use super::reconnect::Loss;
-use super::replay::{Queue, REPLAY_MS_MAX};
+use super::replay::{Queue, REPLAY_MS_MAX, ReplayTime};
 use crate::limits::Granted;
 use crate::settings::{Dialect, Login, Settings};
 
@@ -69,8 +69,7 @@ pub(super) struct Connection {
     pub(super) queue: Queue,
     /// When the broker's retained messages were last requested.
     pub(super) subscribed_at: Ms,
-    /// Until when an incoming retained message may be part of the broker's replay.
-    pub(super) replays_until: Ms,
+    pub(super) replay_time: ReplayTime,
     pub(super) suback_at: Option<Ms>,
     /// Whether the broker's replay has ended, which the `RetainedSet` waits for.
     pub(super) replay: Queue,
@@ -114,7 +113,7 @@ impl Connection {
             has_acked: false,
             queue: Queue::Empty,
             subscribed_at: now,
-            replays_until: 0,
+            replay_time: ReplayTime::default(),
             suback_at: None,
             replay: Queue::Unknown,
             replayed_at: now,

@@ -2,7 +2,6 @@
 //! storage. An *echo* is a message of this site that the broker sends back. A *replay* is the
 //! broker's delivery of its retained messages after a SUBSCRIBE.
 
-use door::filter_matches;
 use edge_site::LossCause;
 use mqtt_door::codec::client::Flaw;
 use mqtt_door::codec::packet::{Publish, QoS};
@@ -11,7 +10,7 @@ use uplink::Ms;
 
 use super::Session;
 use super::clearings::fingerprint;
-use super::replay::{Queue, REPLAY_MS, REPLAY_MS_MAX};
+use super::replay::{Queue, REPLAY_MS_MAX, can_be_marked, is_marked, unmark};
 use super::types::{Arrival, Incoming, Outgoing, Output};
 use crate::mapping::VIA;
 use crate::settings::Dialect;
@@ -22,6 +21,7 @@ impl Session {
             connection.queue.handle_publish(now - connection.began_at);
         }
         let (mut publish, mapping) = (received.unpinned(), &self.settings.mapping);
+        unmark(&mut publish);
         let Some(line) = mapping.incoming(&mut publish) else {
             if self.handle_sample(received, now) {
                 self.inbox.add((received.qos, received.pkid), None, now);
@@ -108,7 +108,7 @@ impl Session {
         let is_recent = self
             .connection
             .as_ref()
-            .is_some_and(|it| now < it.replays_until);
+            .is_some_and(|it| it.replay_time.is_running(now));
         let is_requested = !(may_echo && self.subscriptions.is_deferred);
         is_requested && (is_recent || !self.subscriptions.is_settled())
     }
@@ -138,21 +138,22 @@ impl Session {
             // In plain MQTT 3.1.1 only a replayed message has the flag.
             return Arrival::IfChanged;
         }
-        if !is_replaying
-            || sent_at
-                .flatten()
-                .is_some_and(|at| at > connection.subscribed_at)
-        {
+        let has_marks = connection.granted.subscription_ids && can_be_marked(&received.topic);
+        let is_new = has_marks && !is_marked(received);
+        let is_behind_own = sent_at
+            .flatten()
+            .is_some_and(|at| at > connection.subscribed_at);
+        if !is_replaying || is_new || is_behind_own {
             return Arrival::Always;
         }
+        let (topic, profile) = (&received.topic, self.settings.config.profile);
+        let subscriptions = self.subscriptions.count_replaying(topic, profile);
         if now < connection.subscribed_at + REPLAY_MS_MAX {
-            connection.replays_until = now + REPLAY_MS;
+            (connection.replay_time).handle_retained(topic, subscriptions, now);
         }
-        let all = self.subscriptions.all.iter();
-        let matching = all.filter(|one| filter_matches(&one.filter, &received.topic));
         Arrival::InReplay {
             connection: connection.began_at,
-            subscriptions: u8::try_from(matching.count()).unwrap_or(u8::MAX),
+            subscriptions,
             may_have_waited,
         }
     }

@@ -3,8 +3,14 @@
 //!
 //! Every connection requests a replay, because a broker does not queue QoS 0 messages for an
 //! offline client. An unchanged value is dropped if it is replayed, but must be stored if it was
-//! published again. MQTT does not mark the difference. However, a replay arrives soon after the
-//! SUBSCRIBE, and only once per topic and subscription.
+//! published again. Both have the retain flag, because the uplink asks for the flag as published.
+//!
+//! In MQTT 5 the uplink *marks* the replay. It subscribes with a subscription identifier, and in
+//! the next packet replaces that subscription with one that has no identifier and asks for no
+//! replay. A message without the identifier is therefore new.
+//!
+//! Otherwise, and among the marked messages, it is only known that a replay arrives soon after the
+//! SUBSCRIBE, and once per topic and subscription.
 //!
 //! A local value that is missing from the replay is never deleted, because the uplink may simply
 //! lack the right to read it. It is not sent to the broker either, because that could undo a
@@ -19,7 +25,9 @@ use uplink::Ms;
 use super::types::{Arrival, Incoming, hash};
 use crate::mapping::VIA;
 
-/// A replay is over when no retained message has arrived for this long.
+/// The subscription identifier that marks a replay.
+pub(super) const REPLAY_ID: u8 = 1;
+/// A replay is over when no retained message that can be part of it has arrived for this long.
 pub(super) const REPLAY_MS: Ms = 10_000;
 /// A replay is over this long after its SUBSCRIBE, even if retained messages keep arriving.
 pub(super) const REPLAY_MS_MAX: Ms = 600_000;
@@ -52,6 +60,53 @@ impl Queue {
     pub(super) fn handle_pong(&mut self) {
         if *self == Queue::Pinged {
             *self = Queue::Empty;
+        }
+    }
+}
+
+/// Whether the replay of a filter or a topic is marked, if the broker has subscription identifiers.
+/// A name with `$` is the broker's own, and it may answer each SUBSCRIBE there with messages.
+pub(super) fn can_be_marked(name: &[u8]) -> bool {
+    !name.starts_with(b"$")
+}
+
+pub(super) fn is_marked(received: &Publish) -> bool {
+    let properties = received.properties.as_deref();
+    properties.is_some_and(|it| it.subscription_ids.contains(&REPLAY_ID.into()))
+}
+
+/// Removes the subscription identifiers, which concern only the link.
+pub(super) fn unmark(publish: &mut Publish) {
+    if let Some(properties) = &mut publish.properties {
+        properties.subscription_ids.clear();
+    }
+    (publish.properties).take_if(|it| **it == PublishProperties::default());
+}
+
+/// The time in which a retained message may be part of a replay.
+#[derive(Default)]
+pub(super) struct ReplayTime {
+    until: Ms,
+    /// The hash of each topic that has prolonged the time, plus n for the nth time.
+    seen: BTreeSet<u64>,
+}
+
+impl ReplayTime {
+    pub(super) fn is_running(&self, now: Ms) -> bool {
+        now < self.until
+    }
+
+    pub(super) fn handle_suback(&mut self, now: Ms) {
+        self.until = now + REPLAY_MS;
+        self.seen.clear();
+    }
+
+    /// Prolongs the time for a retained message, unless its topic has already come once for each of
+    /// the subscriptions that replay it.
+    pub(super) fn handle_retained(&mut self, topic: &[u8], subscriptions: u8, now: Ms) {
+        let (topic, is_full) = (hash(topic), self.seen.len() >= SEEN_MAX);
+        if is_full || (0..subscriptions).any(|n| self.seen.insert(topic.wrapping_add(n.into()))) {
+            self.until = now + REPLAY_MS;
         }
     }
 }

@@ -13,13 +13,16 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use mqtt_door::codec::client::{encode_subscribe, encode_unsubscribe};
+use door::filter_matches;
+use mqtt_door::codec::client::{encode_subscribe, encode_subscribe_with_id, encode_unsubscribe};
 use mqtt_door::codec::packet::{QoS, Reason, RetainHandling};
 use uplink::{Denial, Ms};
 
 use super::checkpoint::Checkpoint;
 use super::connection::Connection;
+use super::replay::{REPLAY_ID, can_be_marked};
 use super::window::Window;
+use crate::config::Profile;
 use crate::mapping::Subscription;
 use crate::settings::Dialect;
 
@@ -55,6 +58,8 @@ pub(super) struct Subscriptions {
 
 enum Request {
     Subscribe(Vec<usize>),
+    /// The SUBSCRIBE that follows a marked one, and removes its subscription identifier.
+    Unmark,
     Unsubscribe(Vec<Bytes>),
 }
 
@@ -80,6 +85,16 @@ impl Subscriptions {
     /// Whether a retained message on a topic that the uplink also sends may be out of date.
     pub(super) fn distrusts_retained(&self, dialect: Dialect) -> bool {
         self.is_deferred && self.is_unconfirmed && dialect != Dialect::V5
+    }
+
+    /// The number of subscriptions for which the broker may replay a topic. AWS IoT Core replays
+    /// nothing for a wildcard.
+    pub(super) fn count_replaying(&self, topic: &[u8], profile: Profile) -> u8 {
+        let replays = |one: &&Subscription| match profile {
+            Profile::AwsIot => one.filter == topic,
+            _ => filter_matches(&one.filter, topic),
+        };
+        u8::try_from(self.all.iter().filter(replays).count()).unwrap_or(u8::MAX)
     }
 
     fn is_unsupported(&self, at: usize) -> bool {
@@ -129,6 +144,13 @@ impl Subscriptions {
         window: &mut Window,
         has_backlog: bool,
     ) {
+        // A broker may close the connection for a changed subscription, as a gateway with a full
+        // disk does. So the next connection goes without the identifier.
+        let was_unanswered = self
+            .pending
+            .values()
+            .any(|it| matches!(it, Request::Unmark));
+        connection.granted.subscription_ids &= !was_unanswered;
         self.pending.clear();
         for at in 0..self.all.len() {
             if self.is_unsupported(at) {
@@ -198,18 +220,23 @@ impl Subscriptions {
         connection: &mut Connection,
         window: &mut Window,
     ) {
-        for positions in positions.chunks(FILTERS_PER_PACKET) {
-            let filters: Vec<_> = positions
-                .iter()
-                .map(|at| self.all[*at].request(handling))
-                .collect();
+        let has_marks = connection.granted.subscription_ids && handling != RetainHandling::Never;
+        let is_marked = |at: &usize| has_marks && can_be_marked(&self.all[*at].filter);
+        let alike = positions.chunk_by(|a, b| is_marked(a) == is_marked(b));
+        let (version, to_send) = (connection.version(), &mut connection.to_send);
+        for positions in alike.flat_map(|it| it.chunks(FILTERS_PER_PACKET)) {
+            let filters = |handling| {
+                Vec::from_iter(positions.iter().map(|at| self.all[*at].request(handling)))
+            };
             let pkid = window.next_id();
-            encode_subscribe(
-                connection.version(),
-                pkid,
-                &filters,
-                &mut connection.to_send,
-            );
+            if positions.iter().all(is_marked) {
+                encode_subscribe_with_id(pkid, REPLAY_ID, &filters(handling), to_send);
+                let second = window.next_id();
+                encode_subscribe(version, second, &filters(RetainHandling::Never), to_send);
+                self.pending.insert(second, Request::Unmark);
+            } else {
+                encode_subscribe(version, pkid, &filters(handling), to_send);
+            }
             self.pending
                 .insert(pkid, Request::Subscribe(positions.to_vec()));
         }
@@ -229,6 +256,7 @@ impl Subscriptions {
                 }
                 self.schedule_retry(now);
             }
+            Some(Request::Unmark) => {}
             None => return,
         }
         self.is_unconfirmed &= self.is_deferred || !self.is_settled();

@@ -487,7 +487,13 @@ fn subscriptions_come_before_messages() {
     world.run(1000);
     assert_eq!(
         world.broker.history,
-        ["subscribe a/# Always", "subscribe b/# Always", "publish t"]
+        [
+            "subscribe a/# Always",
+            "subscribe b/# Always",
+            "subscribe a/# Never",
+            "subscribe b/# Never",
+            "publish t"
+        ]
     );
     let mut filters = world.broker.filters.values();
     assert!(filters.all(|it| it.no_local && it.retain_as_published));
@@ -520,7 +526,7 @@ fn the_brokers_retained_messages_are_asked_for_only_behind_a_clearing_that_waite
         }
         world.run(1000);
         assert_eq!(
-            world.broker.history[1..],
+            world.broker.history[1..3],
             ["publish light", "subscribe # Always"]
         );
         assert_eq!(

@@ -336,6 +336,8 @@ impl Connection {
             properties.extend(service.packet_bytes_max.to_be_bytes());
             properties.push(0x21);
             properties.extend(service.in_flight_max.unwrap_or(u16::MAX).to_be_bytes());
+            // It has no subscription identifiers.
+            properties.extend([0x29, 0]);
             properties.extend([0x2a, u8::from(service.has_shared)]);
             if let Some(seconds) = service.session_expiry_s {
                 properties.push(0x11);

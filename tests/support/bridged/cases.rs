@@ -114,6 +114,23 @@ pub fn retained_messages_from_upstream_are_not_missed(upstream: Upstream) {
     }
 }
 
+/// A value is cleared upstream during an outage at QoS 0, which the gateway does not learn, and is
+/// published again right after the uplink has connected. Another one is only replayed. It needs
+/// MQTT 5.
+pub fn unchanged_retained_message_is_no_replay(upstream: Upstream) {
+    let mut bridged = Bridged::start(upstream, &format!("{OUT}{IN}"));
+    let mut office = publisher(upstream.address);
+    office.retain_acked("north/plant/light", b"ON");
+    office.retain_acked("north/plant/goal", b"21");
+    bridged.begin_outage();
+    office.publish("north/plant/light", b"", 0, true);
+    office.publish_acked("done", b"");
+    bridged.relay.bring_up();
+    assert_eq!(bridged.settle().here, [""; 0]);
+    office.retain_acked("north/plant/light", b"ON");
+    assert_eq!(bridged.settle().here, ["plant/light ON (retained)"]);
+}
+
 /// A new route puts the newer value into a topic that is sent before the one with the older value.
 pub fn newer_retained_message_stays_after_a_new_route(upstream: Upstream) {
     let mut bridged = Bridged::start(upstream, OUT);

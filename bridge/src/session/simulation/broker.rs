@@ -44,6 +44,10 @@ pub(crate) struct Broker {
     pub(crate) published_anew: Option<BTreeSet<Bytes>>,
     /// A subscription brings no retained messages, as for a client that may not read them.
     pub(crate) hides_retained: bool,
+    pub(crate) has_no_subscription_ids: bool,
+    pub(crate) closes_for_subscription_ids: bool,
+    /// The identifiers of the filters that have one.
+    subscription_ids: BTreeMap<Bytes, u32>,
     /// It sends only so many messages that are not acknowledged, instead of 200.
     pub(crate) window: Option<usize>,
     /// It reports a quota if two retained messages of a topic come within this time.
@@ -107,12 +111,21 @@ impl Broker {
         publish.retain = true;
         let publish = publish.clone();
         self.keep(&publish);
-        let mut filters = self.filters.keys();
-        if !(is_queued && filters.any(|it| filter_matches(it, &publish.topic))) {
+        let matches = |filter: &Bytes| filter_matches(filter, &publish.topic);
+        let ids = self.subscription_ids.iter().filter(|(it, _)| matches(it));
+        self.mark_last(ids.map(|(_, id)| *id).collect());
+        if !(is_queued && self.filters.keys().any(matches)) {
             self.queue.pop_back();
             if payload.is_empty() {
                 self.cleared_unseen.insert(publish.topic);
             }
+        }
+    }
+
+    /// Gives subscription identifiers to the message that was queued last.
+    fn mark_last(&mut self, ids: Vec<u32>) {
+        if let Some(last) = self.queue.back_mut().filter(|_| !ids.is_empty()) {
+            last.properties.get_or_insert_default().subscription_ids = ids;
         }
     }
 
@@ -131,6 +144,7 @@ impl Broker {
     pub(crate) fn replace(&mut self) {
         self.has_session = false;
         self.filters.clear();
+        self.subscription_ids.clear();
         self.retained.clear();
         self.cleared_unseen.clear();
         self.published_anew = Some(BTreeSet::new());
@@ -217,6 +231,7 @@ impl Broker {
             .skip(self.sent)
         {
             let (qos, pkid, retain) = (publish.qos, publish.pkid, publish.retain);
+            let properties = publish.properties.as_deref();
             encode_publish(
                 version,
                 publish,
@@ -224,6 +239,7 @@ impl Broker {
                     qos,
                     pkid,
                     retain,
+                    subscription_ids: properties.map_or(&[], |it| &it.subscription_ids),
                     ..Delivered::default()
                 },
                 out,
@@ -257,7 +273,11 @@ impl Broker {
             session_present,
             granted: Some(self.granted()),
         };
-        encode_for(connect.version, &Reply::ConnAck(connack), out);
+        if self.has_no_subscription_ids && connect.version == Version::V5 {
+            out.put_slice(&[0x20, 5, session_present.into(), 0, 2, 41, 0]);
+        } else {
+            encode_for(connect.version, &Reply::ConnAck(connack), out);
+        }
         self.version = Some(connect.version);
         self.connects.push(connect);
         true
@@ -279,7 +299,12 @@ impl Broker {
             Packet::Publish(publish) => return self.take(version, publish, out),
             Packet::PingReq => Reply::PingResp,
             Packet::Subscribe(subscribe) => {
-                let codes = subscribe.filters.into_iter().map(|one| self.subscribe(one));
+                let (filters, id) = (subscribe.filters.into_iter(), subscribe.subscription_id);
+                assert!(id.is_none() || !self.has_no_subscription_ids);
+                if id.is_some() && self.closes_for_subscription_ids {
+                    return false;
+                }
+                let codes = filters.map(|one| self.subscribe(one, id));
                 Reply::SubAck(subscribe.pkid, codes.collect())
             }
             Packet::Unsubscribe { pkid, filters } => {
@@ -298,7 +323,7 @@ impl Broker {
         true
     }
 
-    fn subscribe(&mut self, one: SubscribeFilter) -> Reason {
+    fn subscribe(&mut self, one: SubscribeFilter, id: Option<u32>) -> Reason {
         let (filter, handling) = (text(&one.filter), one.retain_handling);
         self.history
             .push(format!("subscribe {filter} {handling:?}"));
@@ -314,9 +339,12 @@ impl Broker {
                     let replayed = self.enqueue(&text(&topic), publish.payload);
                     replayed.retain = true;
                     replayed.properties = publish.properties;
+                    self.mark_last(Vec::from_iter(id));
                 }
             }
         }
+        self.subscription_ids.remove(&one.filter);
+        (self.subscription_ids).extend(id.map(|id| (one.filter.clone(), id)));
         self.filters.insert(one.filter.clone(), one);
         Reason(code)
     }

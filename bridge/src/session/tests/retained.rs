@@ -299,3 +299,108 @@ fn steady_retained_messages_do_not_make_a_later_repeat_count_as_replayed() {
         assert_eq!(stored(&world).last().unwrap(), "ON");
     }
 }
+
+/// Reconnects to a broker that has lost the value `ON` of `light`, which the gateway still has.
+fn reconnect_without_the_light(world: &mut World) {
+    world.broker.retain("light", "ON", true);
+    world.run(1000);
+    world.during_outage(|world| world.broker.retained.clear());
+    world.run(2000);
+    assert!(world.session.is_connected());
+}
+
+fn count_stored(world: &World, payload: &str) -> usize {
+    stored(world).iter().filter(|it| *it == payload).count()
+}
+
+#[test]
+fn in_mqtt_5_an_unchanged_value_comes_in_right_after_connecting_although_none_was_replayed() {
+    for mut world in worlds().take(2) {
+        reconnect_without_the_light(&mut world);
+        world.broker.retain("light", "ON", true);
+        world.run(1000);
+        assert_eq!(stored(&world), ["ON"; 2]);
+    }
+}
+
+#[test]
+fn in_mqtt_5_an_unchanged_value_that_has_waited_comes_in_although_none_is_replayed() {
+    for mut world in worlds().take(2) {
+        world.broker.hides_retained = true;
+        world.broker.retain("light", "ON", true);
+        world.run(1000);
+        world.during_outage(|world| world.broker.retain("light", "ON", true));
+        world.run(2000);
+        assert_eq!(stored(&world), ["ON"; 2]);
+    }
+}
+
+#[test]
+fn retained_messages_that_cannot_be_replays_do_not_prolong_the_replay() {
+    for mut world in worlds().skip(2) {
+        reconnect_without_the_light(&mut world);
+        for n in 0..12 {
+            world.broker.retain("level", &n.to_string(), true);
+            world.run(1000);
+        }
+        world.broker.retain("light", "ON", true);
+        world.run(1000);
+        assert_eq!(count_stored(&world, "ON"), 2);
+    }
+}
+
+#[test]
+fn a_wildcard_at_aws_replays_nothing_so_an_unchanged_value_comes_in() {
+    let mut world = World::new(1, |config| {
+        config.profile = Profile::AwsIot;
+        config.version = Some(MqttVersion::V5);
+        config.r#in = taking(&["#"]);
+    });
+    world.broker.has_no_subscription_ids = true;
+    world.run(1000);
+    reconnect_without_the_light(&mut world);
+    world.broker.retain("light", "ON", true);
+    world.run(1000);
+    assert_eq!(stored(&world), ["ON"; 2]);
+}
+
+#[test]
+fn a_filter_of_the_brokers_own_is_subscribed_to_once_and_repeats_no_value() {
+    let mut world = sending_t_and_taking(&["$own"]);
+    world.broker.retain("$own", "ON", true);
+    for _ in 0..2 {
+        world.run(2000);
+        world.cut();
+    }
+    assert_eq!(stored(&world), ["ON"]);
+    assert_eq!(world.broker.history, ["subscribe $own Always"; 2]);
+}
+
+#[test]
+fn a_broker_that_closes_for_a_subscription_identifier_is_then_asked_without_one() {
+    for mut world in [sending_t_and_taking(&["light"]), World::new(1, both_ways)] {
+        world.broker.closes_for_subscription_ids = true;
+        world.broker.retain("light", "ON", true);
+        for _ in 0..2 {
+            world.publish_many(3);
+            world.run(20_000);
+            assert!(world.session.is_connected() && world.is_drained());
+            world.cut();
+        }
+        assert_eq!(stored(&world), ["ON"]);
+        assert!(world.letters.is_empty());
+    }
+}
+
+#[test]
+fn a_broker_without_subscription_identifiers_is_sent_none_and_repeats_no_value() {
+    let mut world = sending_t_and_taking(&["light"]);
+    world.broker.has_no_subscription_ids = true;
+    world.broker.retain("light", "ON", true);
+    for _ in 0..2 {
+        world.run(2000);
+        world.cut();
+    }
+    assert_eq!(stored(&world), ["ON"]);
+    assert_eq!(world.broker.history, ["subscribe light Always"; 2]);
+}

@@ -9,6 +9,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use super::connect::{BRIDGE_LEVEL, put_length};
 use super::lengths;
 use super::packet::{Connect, Publish, QoS, Reason, SubscribeFilter, Version, Violation};
+use super::property::split_subscription_ids;
 use super::publishing::{put_text, read_publish};
 use super::walk::Walk;
 
@@ -66,6 +67,7 @@ pub struct ServerProperties {
     pub only_qos_0: bool,
     pub refuses_retain: bool,
     pub refuses_shared: bool,
+    pub refuses_subscription_ids: bool,
     /// The reason string, truncated and escaped.
     pub text: Option<String>,
 }
@@ -160,10 +162,39 @@ fn head(bytes: &[u8], header: usize, length: usize) -> Result<Option<Publish>, V
 /// acknowledged. Otherwise the server would resend it for ever.
 fn publish(version: Version, frame: BytesMut, header: usize) -> Result<ServerPacket, Violation> {
     let head = head(&frame, header, frame.len())?.unwrap_or_default();
-    Ok(match read_publish(version, frame, header) {
+    let read = match version {
+        Version::V5 => read_with_subscription_ids(frame, header, &head),
+        _ => read_publish(version, frame, header),
+    };
+    Ok(match read {
         Ok(publish) => ServerPacket::Publish(publish),
         Err(violation) => ServerPacket::Unusable(head, Flaw::Malformed(violation)),
     })
+}
+
+/// Reads a PUBLISH of MQTT 5. `read_publish` takes only the properties that a client may send, so
+/// it gets the packet without its subscription identifiers.
+fn read_with_subscription_ids(
+    frame: BytesMut,
+    header: usize,
+    head: &Publish,
+) -> Result<Publish, Violation> {
+    let pkid_bytes = if head.qos == QoS::AtMostOnce { 0 } else { 2 };
+    let mut walk = Walk::new(&frame[header..]);
+    let front = walk.take(2 + head.topic.len() + pkid_bytes)?;
+    let (ids, others) = split_subscription_ids(&mut walk)?;
+    if ids.is_empty() {
+        return read_publish(Version::V5, frame, header);
+    }
+    let (mut body, mut plain) = (BytesMut::from(front), BytesMut::new());
+    put_length(&mut body, others.len());
+    body.put_slice(&others);
+    body.put_slice(walk.take(walk.left())?);
+    put_packet(&mut plain, frame[0], &body);
+    let header = plain.len() - body.len();
+    let mut publish = read_publish(Version::V5, plain, header)?;
+    publish.properties.get_or_insert_default().subscription_ids = ids;
+    Ok(publish)
 }
 
 fn control(version: Version, first: u8, mut walk: Walk) -> Result<ServerPacket, Violation> {
@@ -227,7 +258,8 @@ fn properties(packet: &mut Walk) -> Result<ServerProperties, Violation> {
             36 => found.only_qos_0 = walk.u8()? == 0,
             37 => found.refuses_retain = walk.u8()? == 0,
             39 => found.packet_bytes_max = Some(walk.u32()?).filter(|bytes| *bytes > 0),
-            40 | 41 => _ = walk.u8()?,
+            40 => _ = walk.u8()?,
+            41 => found.refuses_subscription_ids = walk.u8()? == 0,
             42 => found.refuses_shared = walk.u8()? == 0,
             34 => _ = walk.u16()?,
             18 | 21 | 22 | 26 | 28 => _ = walk.binary()?,
@@ -303,7 +335,28 @@ pub fn encode_subscribe(
     filters: &[SubscribeFilter],
     buffer: &mut BytesMut,
 ) {
-    let mut body = body_with_id(version, pkid);
+    put_subscribe(version, body_with_id(version, pkid), filters, buffer);
+}
+
+/// Writes a SUBSCRIBE of MQTT 5 with a subscription identifier, which is between 1 and 127.
+pub fn encode_subscribe_with_id(
+    pkid: u16,
+    subscription_id: u8,
+    filters: &[SubscribeFilter],
+    buffer: &mut BytesMut,
+) {
+    let mut body = BytesMut::new();
+    body.put_u16(pkid);
+    body.put_slice(&[2, 11, subscription_id]);
+    put_subscribe(Version::V5, body, filters, buffer);
+}
+
+fn put_subscribe(
+    version: Version,
+    mut body: BytesMut,
+    filters: &[SubscribeFilter],
+    buffer: &mut BytesMut,
+) {
     for one in filters {
         put_text(&mut body, &one.filter);
         let options = (u8::from(one.no_local) << 2)

@@ -85,6 +85,25 @@ pub(super) fn walk(packet: &mut Walk, allowed: Allowed) -> Result<Seen, Violatio
     Ok(seen)
 }
 
+/// Consumes the property block of a PUBLISH from a server. Returns its subscription identifiers,
+/// and the encoding of its other properties.
+pub(super) fn split_subscription_ids(packet: &mut Walk) -> Result<(Vec<u32>, Vec<u8>), Violation> {
+    let length = packet.varint()?;
+    let mut properties = packet.part(length as usize)?;
+    let (mut ids, mut others) = (Vec::new(), Vec::new());
+    while !properties.is_empty() {
+        let mut start = properties;
+        match properties.varint()? {
+            SUBSCRIPTION_ID => ids.push(properties.varint()?),
+            id => {
+                value(&mut properties, id)?;
+                others.extend_from_slice(start.take(start.left() - properties.left())?);
+            }
+        }
+    }
+    Ok((ids, others))
+}
+
 /// Returns the error for a property that is not allowed here. A known property is a protocol error,
 /// and an unknown one makes the packet malformed (§2.2.2.2).
 fn unexpected(id: u32) -> Violation {

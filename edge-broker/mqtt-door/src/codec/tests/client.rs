@@ -44,6 +44,20 @@ fn the_limits_of_a_connack_are_found_among_other_properties() {
 }
 
 #[test]
+fn subscription_identifiers_are_read_among_other_properties() {
+    let bytes = [
+        0x33, 14, 0, 1, b't', 0, 7, 7, 11, 1, 11, 0x80, 1, 1, 1, b'x',
+    ];
+    let [ServerPacket::Publish(publish)] = &decode(Version::V5, &bytes)[..] else {
+        panic!("no PUBLISH");
+    };
+    let properties = publish.properties.as_deref().unwrap();
+    assert_eq!(properties.subscription_ids, [1, 128]);
+    assert_eq!(properties.payload_format, Some(1));
+    assert!(publish.payload == "x" && publish.pkid == 7 && publish.retain);
+}
+
+#[test]
 fn a_message_that_cannot_be_used_keeps_its_packet_id_and_the_next_packet_is_read() {
     let wildcard = [0x32, 5, 0, 1, b'#', 0, 7];
     let large = [&[0x32, 35, 0, 1, b't', 0, 8][..], &[0; 30]].concat();
