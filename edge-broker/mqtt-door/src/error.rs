@@ -7,9 +7,10 @@ use door::BindError;
 use routes::RouteError;
 
 /// Why the MQTT door failed to start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// A value in the configuration that cannot work.
+    #[error("{key} {allowed}: {value}")]
     Config {
         /// The key, as written in the file.
         key: String,
@@ -18,42 +19,12 @@ pub enum StartError {
         /// The configured value.
         value: String,
     },
-    /// Two routes give one topic different settings.
-    RouteConflict {
-        /// The topic.
-        topic: String,
-        /// The setting they disagree about.
-        setting: &'static str,
-        /// The filter and value of the earlier route.
-        first: Box<(String, String)>,
-        /// The filter and value of the later route.
-        second: Box<(String, String)>,
-    },
+    /// A route that cannot work, or that contradicts another.
+    #[error(transparent)]
+    Route(#[from] RouteError),
     /// An address that is in use or does not exist here.
-    Bind(BindError),
-}
-
-impl From<BindError> for StartError {
-    fn from(error: BindError) -> StartError {
-        StartError::Bind(error)
-    }
-}
-
-impl From<RouteError> for StartError {
-    fn from(error: RouteError) -> StartError {
-        match error {
-            RouteError::Invalid(key, allowed, value) => StartError::config(key, allowed, value),
-            RouteError::Conflict(topic, setting, routes) => {
-                let [first, second] = routes.map(Box::new);
-                StartError::RouteConflict {
-                    topic,
-                    setting,
-                    first,
-                    second,
-                }
-            }
-        }
-    }
+    #[error(transparent)]
+    Bind(#[from] BindError),
 }
 
 impl StartError {
@@ -71,29 +42,3 @@ impl StartError {
         }
     }
 }
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            StartError::Config {
-                key,
-                allowed,
-                value,
-            } => {
-                write!(f, "{key} {allowed}: {value}")
-            }
-            StartError::RouteConflict {
-                topic,
-                setting,
-                first,
-                second,
-            } => {
-                let routes = Box::new([(**first).clone(), (**second).clone()]);
-                RouteError::Conflict(topic.clone(), setting, routes).fmt(f)
-            }
-            StartError::Bind(error) => write!(f, "{error}"),
-        }
-    }
-}
-
-impl std::error::Error for StartError {}

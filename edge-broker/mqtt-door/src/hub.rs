@@ -238,7 +238,7 @@ impl Hub {
         base::spawn(self.site.vital(name, work))
     }
 
-    /// Returns the current statistics, except those of sockets that have not sent CONNECT.
+    /// Returns the current statistics.
     pub(crate) fn stats(&self) -> BrokerStats {
         let (sessions, sessions_away) = self.sessions.counts();
         BrokerStats {

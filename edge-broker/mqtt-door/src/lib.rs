@@ -367,12 +367,7 @@ impl Broker {
 
     /// Returns the current statistics.
     pub fn stats(&self) -> BrokerStats {
-        let doors = self.listeners.settings();
-        let pending = doors.iter().map(|door| door.pending().count());
-        BrokerStats {
-            pre_auth: pending.sum::<usize>() as u64,
-            ..self.hub.stats()
-        }
+        self.hub.stats()
     }
 
     /// The times from PUBLISH to PUBACK since the start.

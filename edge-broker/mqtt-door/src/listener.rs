@@ -146,7 +146,6 @@ fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
 
 /// Counts and logs a failed TLS handshake, WebSocket upgrade or HTTP request.
 fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
-    hub.monitor.counters.protocol_errors.add(1);
     hub.monitor.counters.connections_refused.add(1);
     note_refusal(hub, peer, None, refused);
     if should_log(hub, peer, refused.what) {
@@ -260,7 +259,6 @@ impl<S: Transport> PendingConnection<S> {
     }
 
     async fn refuse_connect(&mut self, refusal: &ConnectRefusal) {
-        self.hub.monitor.counters.protocol_errors.add(1);
         self.hub.monitor.counters.connections_refused.add(1);
         note_refusal(&self.hub, &self.peer, None, &refusal.violation);
         self.log_violation("connection", &refusal.violation);

@@ -18,8 +18,6 @@ pub(crate) use self::monitor::Monitor;
 pub struct BrokerStats {
     /// Clients connected now.
     pub connected: u64,
-    /// Sockets that have not sent their CONNECT yet.
-    pub pre_auth: u64,
     /// Subscriptions now.
     pub subscriptions: u64,
     /// Retained messages now.
@@ -30,31 +28,16 @@ pub struct BrokerStats {
     pub sessions_away: u64,
     /// Connections accepted.
     pub connections: u64,
-    /// Connections refused because of a limit, a failed login or a protocol error.
-    pub connections_refused: u64,
     /// Publishes received.
     pub publishes_in: u64,
     /// Payload bytes received.
     pub payload_bytes_in: u64,
-    /// Publishes acknowledged (QoS 1 and 2).
-    pub publishes_acked: u64,
-    /// Publishes refused.
-    pub publishes_refused: u64,
     /// Publishes sent to subscribers.
     pub publishes_out: u64,
     /// QoS 0 messages not delivered to a subscriber, or not stored, because of overload.
     pub shed: u64,
     /// Messages that exceeded the size limit of their topic (QoS 0) or of a subscriber (MQTT 5).
     pub too_large: u64,
-    /// Connections closed because of what they sent.
-    pub protocol_errors: u64,
-    /// Connections closed because another one came with the same client id.
-    pub taken_over: u64,
-    /// Takeovers that were at least the third within a minute, which means that two devices have
-    /// one client id.
-    pub id_conflicts: u64,
-    /// Connections closed because they were silent for 1.5 times their keep-alive.
-    pub keep_alive_expired: u64,
     /// Time from PUBLISH to PUBACK in microseconds, median of the last samples.
     pub puback_p50_us: u64,
     /// The 99th percentile of the time from PUBLISH to PUBACK, in microseconds.
@@ -80,13 +63,9 @@ door::counters! {
         ..
         connections: Counter;
         payload_bytes_in: Counter;
-        publishes_acked: Counter;
         publishes_out: Counter;
         shed: Counter;
         too_large: Counter;
-        protocol_errors: Counter;
-        taken_over: Counter;
-        keep_alive_expired: Counter;
         /// The number of refusals caused by each setting, by key.
         limits: Mutex<BTreeMap<&'static str, u64>>;
         /// The times from PUBLISH to PUBACK, as recent samples (one per append) and as a histogram
@@ -99,7 +78,6 @@ impl Counters {
     /// Counts the publishes of one append, which were acknowledged `us` microseconds after they
     /// were read.
     pub(crate) fn add_acked(&self, count: u64, us: u64) {
-        self.publishes_acked.add(count);
         let (newest, all) = &mut *lock(&self.pubacks);
         newest.add(us);
         all.add(us, count);
@@ -110,18 +88,11 @@ impl Counters {
         let pubacks = lock(&self.pubacks).0.percentiles();
         BrokerStats {
             connections: self.connections.get(),
-            connections_refused: self.connections_refused.get(),
             publishes_in: self.received.get(),
             payload_bytes_in: self.payload_bytes_in.get(),
-            publishes_acked: self.publishes_acked.get(),
-            publishes_refused: self.refused.get(),
             publishes_out: self.publishes_out.get(),
             shed: self.shed.get(),
             too_large: self.too_large.get(),
-            protocol_errors: self.protocol_errors.get(),
-            taken_over: self.taken_over.get(),
-            id_conflicts: self.id_conflicts.get(),
-            keep_alive_expired: self.keep_alive_expired.get(),
             puback_p50_us: pubacks.p50_us,
             puback_p99_us: pubacks.p99_us,
             ..BrokerStats::default()

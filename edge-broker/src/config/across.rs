@@ -10,6 +10,7 @@ use base::{parse_address, resolve};
 use edge_site::AckLevel;
 use host::machine::Medium;
 use mqtt_door::{ListenerConfig, StartError};
+use routes::RouteError;
 
 use super::{Config, Disk, KeyLocator, Problem, site_config};
 
@@ -68,10 +69,12 @@ impl Config {
 
     fn bridge_problem(&self, error: &StartError, locator: &KeyLocator<'_>) -> Problem {
         let key = match error {
-            StartError::Config { key, .. } => key.clone(),
-            StartError::RouteConflict { second, .. } => {
+            StartError::Config { key, .. } | StartError::Route(RouteError::Invalid(key, ..)) => {
+                key.clone()
+            }
+            StartError::Route(RouteError::Conflict(_, _, both)) => {
                 let routes = &self.routes;
-                let at = routes.iter().rposition(|route| route.filter == second.0);
+                let at = routes.iter().rposition(|route| route.filter == both[1].0);
                 format!("route[{}].filter", at.unwrap_or(0))
             }
             StartError::Bind { .. } => "mqtt.listener".into(),

@@ -73,8 +73,7 @@ impl<S: Transport> Connection<S> {
             Cause::Gateway if close.why.limit.is_none() => {
                 return log::debug!("client {} closed: {}", self.name(), close.why);
             }
-            Cause::Gateway => {}
-            Cause::Violation | Cause::Refused => self.hub.monitor.counters.protocol_errors.add(1),
+            Cause::Gateway | Cause::Violation | Cause::Refused => {}
         }
         if let Some(limit) = &close.why.limit {
             self.hub.monitor.count_limit(limit.key, 1);

@@ -5,26 +5,19 @@ use std::task::Context;
 use std::time::Duration;
 
 use super::{Connection, Transport};
-use crate::codec::packet::Reason;
 use crate::protocol::Close;
 
 impl<S: Transport> Connection<S> {
     pub(super) fn check_time(&mut self, now_ms: u64) -> Result<(), Close> {
         // The keep-alive does not expire while the gateway itself makes the client wait.
         let is_reading = !self.is_full() && !self.is_paced(now_ms) && !self.awaits_permit();
-        if let Some(deadline) = self.protocol.deadline_ms()
-            && now_ms >= deadline
-            && let Some(close) = (self
-                .protocol
-                .handle_space(now_ms, self.hub.site.has_space()))
-            .or_else(|| self.protocol.handle_tick(now_ms, is_reading))
-        {
-            if close.why.reason == Reason::KEEP_ALIVE_TIMEOUT {
-                self.hub.monitor.counters.keep_alive_expired.add(1);
-            }
-            return Err(close);
+        if self.protocol.deadline_ms().is_none_or(|at| now_ms < at) {
+            return Ok(());
         }
-        Ok(())
+        let (protocol, has_space) = (&mut self.protocol, self.hub.site.has_space());
+        let close = protocol.handle_space(now_ms, has_space);
+        let close = close.or_else(|| protocol.handle_tick(now_ms, is_reading));
+        close.map_or(Ok(()), Err)
     }
 
     pub(super) fn poll_timer(&mut self, cx: &mut Context, now_ms: u64) {

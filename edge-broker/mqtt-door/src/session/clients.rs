@@ -268,7 +268,6 @@ impl Clients {
         let held = held.map_err(NoSlot::Full)?;
         let (mut takeovers, mut rival) = (Takeovers::default(), None);
         let older_ended = clients.remove(client_id).map(|older| {
-            self.monitor.counters.taken_over.add(1);
             takeovers = older.takeovers;
             rival = takeovers.note(self.monitor.now_ms()).then_some(older.peer);
             older.signal_slot.notify(Signal::TakenOver);
@@ -400,9 +399,6 @@ impl Clients {
     ) -> Option<Arc<base::Signal>> {
         let clients = lock(&self.connected);
         let client = clients.get(client_id).filter(|one| one.mailbox.is_some())?;
-        if !matches!(signal, Signal::Outdated | Signal::Adopted(_)) {
-            self.monitor.counters.taken_over.add(1);
-        }
         client.signal_slot.notify(signal);
         Some(client.ended.clone())
     }

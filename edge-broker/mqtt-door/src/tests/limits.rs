@@ -12,6 +12,12 @@ use super::client::{
 };
 use crate::listener::{Peer, acquire_permits};
 
+/// The number of sockets that have not sent their CONNECT yet.
+fn pre_auth(door: &Door) -> usize {
+    let listeners = door.broker.open_doors();
+    listeners.iter().map(|it| it.pending().count()).sum()
+}
+
 #[test]
 fn nobody_without_account_where_it_is_forbidden() {
     let door = Door::with(|config| {
@@ -45,7 +51,7 @@ fn half_open_connections_are_few_and_the_oldest_closes() {
             socket
         })
         .collect();
-    soon("four have a permit", || door.broker.stats().pre_auth == 4);
+    soon("four have a permit", || pre_auth(&door) == 4);
     // It speaks before it has a permit, because a silent one keeps that for half a second only.
     sockets[7].send(&connect_v4("dev7", 60));
     sockets[0].expect_closed();
@@ -90,8 +96,7 @@ fn time_to_refuse_the_evicted() -> Duration {
         .map(|n| door.socket_with(&connect_v4(&format!("dev{n}"), 60)))
         .collect();
     soon("all are accepted, and some wait for their refusal", || {
-        let stats = door.broker.stats();
-        stats.connections == 8 && stats.pre_auth >= 1
+        door.broker.stats().connections == 8 && pre_auth(&door) >= 1
     });
     let begun = Instant::now();
     for mut evicted in refused.into_iter().take(5) {
@@ -179,13 +184,12 @@ fn two_devices_with_one_client_id_are_noticed_the_third_time() {
     let door = Door::open();
     let clients: Vec<Client> = (0..5)
         .map(|at| {
-            let conflicts = door.broker.stats().id_conflicts;
+            let conflicts = door.broker.counts().id_conflicts;
             assert_eq!(conflicts, [0, 0, 0, 0, 1][at], "{at}");
             door.client("lamp")
         })
         .collect();
-    assert_eq!(door.broker.stats().id_conflicts, 2);
-    assert_eq!(door.broker.stats().taken_over, 4);
+    assert_eq!(door.broker.counts().id_conflicts, 2);
     drop(clients);
 }
 
@@ -269,11 +273,11 @@ fn ten_thousand_half_open_sockets_cost_little_and_go_again() {
             // Those that were closed already may refuse it.
             let _ = std::io::Write::write_all(&mut socket.stream, &[0x10, 60, 0][..at % 4]);
         }
-        assert!(door.broker.stats().pre_auth <= 64);
+        assert!(pre_auth(&door) <= 64);
         good.expect_alive();
     }
     let begun = Instant::now();
-    while door.broker.stats().pre_auth > 0 {
+    while pre_auth(&door) > 0 {
         assert!(begun.elapsed().as_secs() < 10, "{:?}", door.broker.stats());
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -319,7 +323,7 @@ fn a_full_store_refuses_holds_and_stays_live() {
     assert_eq!(watcher.message().2, "on");
     old.expect_closed();
     assert!(begun.elapsed().as_millis() >= 900, "{:?}", begun.elapsed());
-    assert!(door.broker.stats().publishes_refused >= 2);
+    assert!(door.broker.counts().refused >= 2);
 }
 
 #[test]

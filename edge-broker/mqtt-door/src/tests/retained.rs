@@ -298,7 +298,7 @@ fn a_message_too_large_to_be_kept_is_delivered_and_clears_what_was_kept() {
     goes_by(0x33, &"a".repeat(1100), "no room at all");
     assert_eq!(door.broker.stats().retained, 0);
     assert_eq!(door.records("mqtt").len(), 6);
-    assert_eq!(door.broker.stats().publishes_refused, 0);
+    assert_eq!(door.broker.counts().refused, 0);
 }
 
 /// They came back to the client that had set them, as the only message that No Local let through.

@@ -71,7 +71,6 @@ fn a_successor_takes_over_and_the_will_comes_first() {
     assert_eq!(watcher.message().2, "gone");
     assert_eq!(watcher.message().2, "back");
     first.expect_closed();
-    assert_eq!(door.broker.stats().taken_over, 1);
 }
 
 /// Each would have waited for the one before it, with its socket, for seconds.
