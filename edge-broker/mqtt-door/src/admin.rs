@@ -127,14 +127,13 @@ impl Broker {
 
     /// Returns the shared subscriptions with the largest backlogs, each with its message count.
     pub fn shared_backlogs(&self, count_max: usize) -> Vec<(String, u64)> {
-        let mut top = TopN::new(count_max, |one: &(String, u64), other: &(String, u64)| {
+        let size = |one: &(String, u64)| one.0.len();
+        let mut top = TopN::new(count_max, size, |one, other| {
             (other.1, &one.0).cmp(&(one.1, &other.0))
-        })
-        .sized_by(|one| one.0.len());
-        self.hub
-            .sessions
-            .group_backlogs()
-            .for_each(|one| top.add(one));
+        });
+        for backlog in self.hub.sessions.group_backlogs() {
+            top.add(backlog);
+        }
         top.listed().rows
     }
 
@@ -170,22 +169,15 @@ impl Broker {
         is_visible: &(dyn Fn(&[u8]) -> bool + Sync),
         rows: Range<usize>,
     ) -> Listed<RetainedInfo> {
-        let (retained, filter) = (&self.hub.retained, filter.as_bytes());
-        let moment = retained.now();
-        retained.caught_up(moment).await;
-        let (mut total, mut topics, mut after) = (0, Vec::new(), None);
-        loop {
-            let page = retained.index().page(filter, moment, after.as_ref(), &PAGE);
-            for (topic, _) in page.found.into_iter().filter(|it| is_visible(&it.0)) {
+        let retained = &self.hub.retained;
+        let (mut total, mut topics) = (0, Vec::new());
+        let take = |topic: Bytes| {
+            if is_visible(&topic) {
                 topics.extend(rows.contains(&total).then_some(topic));
                 total += 1;
             }
-            after = page.rest_after;
-            if after.is_none() {
-                break;
-            }
-            smol::future::yield_now().await;
-        }
+        };
+        retained.each_topic(filter.as_bytes(), take).await;
         let (total, mut rows) = (total as u64, Vec::new());
         for topic in topics {
             rows.append(&mut retained.list(&topic, 1).await.0);
@@ -198,20 +190,16 @@ impl Broker {
     ///
     /// If the call fails or is cancelled, some messages may already have been cleared.
     pub async fn clear_retained(&self, filter: &str) -> Result<u64, TopicError> {
-        let hub = &self.hub;
-        let moment = hub.retained.now();
-        hub.retained.caught_up(moment).await;
+        let (retained, filter) = (&self.hub.retained, filter.as_bytes());
+        let moment = retained.now();
+        retained.caught_up(moment).await;
         let (mut cleared, mut after) = (0, None);
         loop {
-            let filter = filter.as_bytes();
-            let page = hub
-                .retained
-                .index()
-                .page(filter, moment, after.as_ref(), &PAGE);
+            let page = retained.index().page(filter, moment, after.as_ref(), &PAGE);
             let topics = page.found.into_iter().map(|(topic, _)| topic);
             // Clear the whole page concurrently, so that the writes are batched.
             let clearing: Vec<_> = topics
-                .map(|topic| base::spawn(clear(hub.clone(), topic)))
+                .map(|topic| base::spawn(clear(self.hub.clone(), topic)))
                 .collect();
             for one in clearing {
                 one.await?;
@@ -227,12 +215,10 @@ impl Broker {
     /// Counts the clients and persistent sessions that `kick` would match with `pattern`.
     pub fn concerned(&self, pattern: &str) -> Concerned {
         let hub = &self.hub;
-        let clients = hub
-            .clients
-            .select(|client_id| stands_for(pattern, client_id));
-        let is_match =
-            |client_id: &[u8]| filter_of(client_id).is_none() && stands_for(pattern, client_id);
-        let sessions = hub.sessions.select(is_match);
+        let is_match = |client_id: &[u8]| stands_for(pattern, client_id);
+        let clients = hub.clients.select(is_match);
+        let is_of_client = |id: &[u8]| filter_of(id).is_none() && is_match(id);
+        let sessions = hub.sessions.select(is_of_client);
         Concerned {
             clients: clients.len() as u64,
             sessions: sessions.len() as u64,
@@ -247,17 +233,11 @@ impl Broker {
         let hub = &self.hub;
         let concerned = self.concerned(pattern);
         let Concerned { clients, sessions } = concerned;
-        match forget {
-            true => {
-                log::info!(
-                    "a command has ended {clients} connections and {sessions} sessions that match \
-                     {pattern:?}"
-                )
-            }
-            false => {
-                log::info!("a command has disconnected {clients} clients that match {pattern:?}")
-            }
-        }
+        let what = match forget {
+            true => format!("ended {clients} connections and {sessions} sessions"),
+            false => format!("disconnected {clients} clients"),
+        };
+        log::info!("a command has {what} that match {pattern:?}");
         let is_match = |client_id: &[u8]| stands_for(pattern, client_id);
         let leaving = hub.clients.kick(is_match, forget);
         let all_gone = async {
@@ -288,8 +268,8 @@ fn clients(
 ) -> Listed<ClientInfo> {
     hub.clients.note_rates();
     let now = Instant::now();
-    let mut top = TopN::new(count_max, |one, other| order.compare(one, other))
-        .sized_by(|one| one.client_id.len() + one.user.as_ref().map_or(0, String::len));
+    let size = |one: &ClientInfo| one.client_id.len() + one.user.as_ref().map_or(0, String::len);
+    let mut top = TopN::new(count_max, size, |one, other| order.compare(one, other));
     for client in hub.clients.select(|client_id| pattern.matches(client_id)) {
         top.add(client.info(&hub.monitor, now));
     }
@@ -303,28 +283,20 @@ fn sessions(hub: &Hub, pattern: &Pattern, count_max: usize) -> Listed<SessionInf
         SessionState::Away { away_ms, .. } => away_ms,
         _ => 0,
     };
-    let mut top = TopN::new(count_max, |one: &SessionInfo, other: &SessionInfo| {
-        let sort_key =
-            |session: &SessionInfo| (Reverse(session.waiting), Reverse(away_ms(session)));
-        let by_key = sort_key(one).cmp(&sort_key(other));
-        by_key.then_with(|| one.client_id.cmp(&other.client_id))
-    })
-    .sized_by(|one| one.client_id.len());
-    let found = hub
-        .sessions
-        .select(|client_id| pattern.matches(name_of(client_id)));
+    let sort_key = |it: &SessionInfo| (Reverse(it.waiting), Reverse(away_ms(it)));
+    let size = |it: &SessionInfo| it.client_id.len();
+    let mut top = TopN::new(count_max, size, |one, other| {
+        (sort_key(one), &one.client_id).cmp(&(sort_key(other), &other.client_id))
+    });
+    // The session of a shared subscription goes by its filter.
+    let is_match = |id: &[u8]| pattern.matches(filter_of(id).unwrap_or(id));
+    let found = hub.sessions.select(is_match);
     for session in &found {
         top.add(hub.sessions.info(session));
     }
     let mut listed = top.listed();
     smol::block_on(expired::count(hub, &found, &mut listed.rows));
     listed
-}
-
-/// The display name of a session: its client id, or the filter in the case of a shared
-/// subscription.
-fn name_of(client_id: &[u8]) -> &[u8] {
-    filter_of(client_id).unwrap_or(client_id)
 }
 
 /// Lists the subscriptions whose filter or client matches, sorted by filter. With a `topic`, lists
@@ -343,7 +315,7 @@ fn subscriptions(
         (&one.filter, &one.client_id).cmp(&(&other.filter, &other.client_id))
     };
     let size = |one: &SubscriptionInfo| one.filter.len() + one.client_id.len();
-    let mut top = TopN::new(count_max, order).sized_by(size);
+    let mut top = TopN::new(count_max, size, order);
     // Skip the single entry of each shared subscription group. Its members are listed below.
     let is_listed = |filter: &[u8], client_id: &Bytes| {
         filter_of(client_id).is_none() && wanted(filter, filter, client_id)
@@ -355,7 +327,7 @@ fn subscriptions(
         let name = String::from_utf8_lossy(filter);
         let inner = shared(&name).map_or("", |(_, inner)| inner);
         if wanted(filter, inner.as_bytes(), client_id) {
-            top.add(SubscriptionInfo::of_shared(client_id, subscription));
+            top.add(SubscriptionInfo::of(client_id, subscription));
         }
     });
     top.listed()

@@ -73,22 +73,24 @@ pub use error::StartError;
 pub use listener::ClientDoor;
 pub use local::{LocalBroker, RetainedEntry, RetainedTopics};
 pub use message::command::command_record;
-pub use metrics::MqttCounts;
-pub use metrics::{AckTimes, BrokerStats};
+pub use metrics::{AckTimes, BrokerStats, MqttCounts};
 pub use presence::{OfflineReason, Online};
 pub use publish::Published;
 pub use publish::numbered::{Ends, InFlightAppend, Numbered, Numbers};
 pub use reload::PreparedBroker;
-pub use retained::Moment;
-pub use retained::{RetainedContent, RetainedInfo};
+pub use retained::{Moment, RetainedContent, RetainedInfo};
 pub use router::{RouteFallback, cause_of};
 pub use routes::{MqttTopics, RouteConfig, RouteSetting, Routes};
 pub use session::clients::ClientInfo;
 pub use session::{SessionInfo, SessionState};
 pub use subscription::SubscriptionInfo;
 
+use cluster::release_missed;
 use codec::packet::{Publish, PublishProperties, QoS, Will};
+use delivery::waiting;
 use hub::Hub;
+use publish::birth::repeat_births;
+use publish::without_disk::{watch_disk, write_retained};
 
 /// The running door, which is the MQTT broker of the gateway.
 pub struct Broker {
@@ -206,48 +208,30 @@ impl BrokerConfig {
 
 /// Spawns the background tasks.
 fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
-    let clone_hub = || hub.clone();
-    let (shared, retained) = (clone_hub(), hub.retained.clone());
+    let shared = hub.clone();
     let release = async move { shared.sequencer.release_overdue().await };
+    let retained = hub.retained.clone();
     let maintain = async move { retained.maintain().await };
-    let shared = clone_hub();
+    let shared = hub.clone();
     let check_groups = async move { shared.sessions.check_idle_groups().await };
+    let housekeeping = run_housekeeping(hub.clone());
+    let scan = scan_backlogs(hub.clone(), committed);
+    let write = write_retained(hub.clone());
     vec![
-        hub.spawn(
-            "housekeeping of the MQTT door",
-            run_housekeeping(clone_hub()),
-        ),
+        hub.spawn("housekeeping of the MQTT door", housekeeping),
         hub.spawn("upkeep of indexes", hub.history.clone().maintain()),
         hub.spawn("delivery of messages that waited", release),
         hub.spawn("upkeep of retained messages", maintain),
-        hub.spawn(
-            "counting of waiting messages",
-            scan_backlogs(clone_hub(), committed),
-        ),
-        hub.spawn(
-            "watch over the disk",
-            publish::without_disk::watch_disk(clone_hub()),
-        ),
-        hub.spawn(
-            "late writes of retained messages",
-            publish::without_disk::write_retained(clone_hub()),
-        ),
-        hub.spawn(
-            "search for old messages",
-            delivery::waiting::run(clone_hub()),
-        ),
-        hub.spawn("moves of sessions", cluster::follow(clone_hub())),
-        hub.spawn("check of sessions", cluster::reconcile(clone_hub())),
-        hub.spawn(
-            "release of missed frames",
-            cluster::release_missed(clone_hub()),
-        ),
+        hub.spawn("counting of waiting messages", scan),
+        hub.spawn("watch over the disk", watch_disk(hub.clone())),
+        hub.spawn("late writes of retained messages", write),
+        hub.spawn("search for old messages", waiting::run(hub.clone())),
+        hub.spawn("moves of sessions", cluster::follow(hub.clone())),
+        hub.spawn("check of sessions", cluster::reconcile(hub.clone())),
+        hub.spawn("release of missed frames", release_missed(hub.clone())),
         hub.spawn("check of shared subscriptions", check_groups),
-        hub.spawn(
-            "repeat of births",
-            publish::birth::repeat_births(clone_hub()),
-        ),
-        hub.spawn("founding of a site", cluster::announce(clone_hub())),
+        hub.spawn("repeat of births", repeat_births(hub.clone())),
+        hub.spawn("founding of a site", cluster::announce(hub.clone())),
     ]
 }
 

@@ -45,7 +45,7 @@ use crate::codec::packet::{ConnAck, Connect, Limit, Reason, Reply, Version, Viol
 use crate::codec::{ConnectRefusal, decode_connect, encode_for, frame_bytes, refuse_unread};
 use crate::connection::{Connection, Origin, Transport, read_some};
 use crate::hub::Hub;
-use crate::message::name;
+use crate::message::{name, string};
 use crate::protocol::{Limits, Protocol, admit};
 use crate::publish::send_will;
 use crate::session::clients::{NoSlot, no_memory};
@@ -77,14 +77,8 @@ pub(crate) async fn accept(
             let held = (alive.clone(), address_permit);
             let address = peer.address;
             // Box the large, short-lived handshake so that the long-lived task stays small.
-            let greeting = Box::pin(handshake(
-                hub.clone(),
-                stream,
-                peer,
-                listener.clone(),
-                permit,
-            ));
-            base::spawn(serve(address, greeting, held)).detach();
+            let greeting = handshake(hub.clone(), stream, peer, listener.clone(), permit);
+            base::spawn(serve(address, Box::pin(greeting), held)).detach();
         }
     };
     match socket {
@@ -137,21 +131,18 @@ pub(crate) fn acquire_permits(
     }
 }
 
-/// Counts and logs the refusal of a connection whose CONNECT has not been read.
+/// Counts and logs the refusal of a connection that has sent no valid CONNECT.
 fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
-    hub.monitor.counters.connections_refused.add(1);
     note_refusal(hub, peer, None, violation);
     log_violation(hub, peer, "connection", violation);
 }
 
 /// Counts and logs a failed TLS handshake, WebSocket upgrade or HTTP request.
-fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
-    hub.monitor.counters.connections_refused.add(1);
+fn refuse_layer(hub: &Hub, peer: &Peer, refused: &Refused) {
     note_refusal(hub, peer, None, refused);
     if should_log(hub, peer, refused.what) {
         log::warn!("connection from {peer} refused: {refused}");
     }
-    None
 }
 
 /// Runs the handshake from the first byte on. Returns `None` if no MQTT connection results.
@@ -168,7 +159,10 @@ async fn handshake(
     let opened = waiting.wait(open);
     let stream = match opened.await? {
         Ok(Ok(stream)) => stream,
-        Ok(Err(refused)) => return refuse_layer(&hub, &peer, &refused),
+        Ok(Err(refused)) => {
+            refuse_layer(&hub, &peer, &refused);
+            return None;
+        }
         Err(refusal) => {
             refuse_early(&hub, &peer, &refusal.violation);
             return None;
@@ -259,19 +253,15 @@ impl<S: Transport> PendingConnection<S> {
     }
 
     async fn refuse_connect(&mut self, refusal: &ConnectRefusal) {
-        self.hub.monitor.counters.connections_refused.add(1);
-        note_refusal(&self.hub, &self.peer, None, &refusal.violation);
-        self.log_violation("connection", &refusal.violation);
+        refuse_early(&self.hub, &self.peer, &refusal.violation);
         if let Some(version) = refusal.version {
             refuse(&mut self.stream, version, refusal.violation.reason).await;
         }
     }
 
     async fn read_connect(&mut self) -> Option<Result<Connect, ConnectRefusal>> {
-        let (bytes_max, memory) = (
-            self.hub.config.get().mqtt.packet_bytes_max,
-            self.hub.site.memory(),
-        );
+        let bytes_max = self.hub.config.get().mqtt.packet_bytes_max;
+        let memory = self.hub.site.memory();
         let read = read_connect(&mut self.stream, &mut self.received, bytes_max, memory);
         door::stall::noting(&mut self.unread, read).await
     }
@@ -304,8 +294,10 @@ impl<S: Transport> PendingConnection<S> {
         let (sessions, mqtt) = (&hub.sessions, &hub.config.get().mqtt);
         let identity = Identity::of(&admitted.access);
         let expiry_s = Limits::of(mqtt).expiry_s(connect);
-        let ownership = sessions.ownership(client_id, expiry_s > 0).await;
-        let other = ownership.other_than(&identity);
+        let owner = sessions.owner_of(client_id, expiry_s > 0).await;
+        // An anonymous session has no owner.
+        let is_other = |it: &&Identity| it.user().is_some() && !it.has_user_of(&identity);
+        let other = owner.as_ref().filter(is_other);
         // Check this before the owner's connection is told to close.
         let take = |owner| self.take_from(owner, &identity, client_id);
         let taken_from = other.map(take).transpose()?;
@@ -316,14 +308,8 @@ impl<S: Transport> PendingConnection<S> {
         let opened = &mut accepted.found.opened;
         opened.session.taken_from = taken_from.filter(|_| opened.is_present);
         if expiry_s > 0 {
-            sessions
-                .note_owner(
-                    client_id,
-                    &identity,
-                    &ownership,
-                    mqtt.bind_sessions_to_users,
-                )
-                .await;
+            let binds = mqtt.bind_sessions_to_users && owner.as_ref() != Some(&identity);
+            sessions.note_owner(client_id, &identity, binds).await;
         }
         Ok(accepted)
     }
@@ -340,9 +326,8 @@ impl<S: Transport> PendingConnection<S> {
         let config = self.hub.config.get();
         if config.mqtt.bind_sessions_to_users {
             let what = "the session of this client id belongs to another user";
-            return Err(NoSlot::Full(
-                Violation::new(Reason::NOT_AUTHORIZED, what).by(Limit::of(KEY)),
-            ));
+            let refusal = Violation::new(Reason::NOT_AUTHORIZED, what).by(Limit::of(KEY));
+            return Err(NoSlot::Full(refusal));
         }
         if self.hub.monitor.should_log(client_id, "taken") {
             let name = name(client_id);
@@ -351,9 +336,7 @@ impl<S: Transport> PendingConnection<S> {
                  set {KEY} = true"
             );
         }
-        let rights = config
-            .accounts
-            .rights_on_return(owner, &String::from_utf8_lossy(client_id));
+        let rights = config.accounts.rights_on_return(owner, &string(client_id));
         Ok(Box::new(rights.unwrap_or_default()))
     }
 
@@ -463,10 +446,6 @@ impl<S: Transport> PendingConnection<S> {
     fn log_refused(&self, client_id: &Bytes, connect: &Connect, violation: &Violation) {
         log_refused(&self.hub, &self.peer, client_id, connect, violation);
     }
-
-    fn log_violation(&self, who: &str, violation: &Violation) {
-        log_violation(&self.hub, &self.peer, who, violation);
-    }
 }
 
 /// Counts and logs a refusal, naming the client by its id and by its certificate or user name.
@@ -477,7 +456,6 @@ fn log_refused(
     connect: &Connect,
     violation: &Violation,
 ) {
-    hub.monitor.counters.connections_refused.add(1);
     note_refusal(hub, peer, Some(connect), violation);
     let certified = peer.identity.as_ref().map(|it| it.name.clone().into());
     let user = certified.or_else(|| connect.user.clone());
@@ -486,8 +464,9 @@ fn log_refused(
     log_violation(hub, peer, &who, violation);
 }
 
-/// Puts a client on the list of those that were refused.
+/// Counts a refusal, and puts the client on the list of those that were refused.
 fn note_refusal(hub: &Hub, peer: &Peer, connect: Option<&Connect>, reason: &dyn Display) {
+    hub.monitor.counters.connections_refused.add(1);
     let client_id = connect.map_or(&[][..], |connect| &connect.client_id);
     let certified = peer.identity.as_ref().map(|it| it.name.as_bytes());
     let user = certified.or_else(|| connect?.user.as_deref());
@@ -522,9 +501,7 @@ struct Admitted {
 
 fn assigned_id() -> String {
     let letters = std::iter::repeat_with(fastrand::alphanumeric).take(16);
-    std::iter::once("edge-".to_owned())
-        .chain(letters.map(String::from))
-        .collect()
+    "edge-".chars().chain(letters).collect()
 }
 
 async fn read_connect<S: Transport>(

@@ -30,29 +30,22 @@ pub(super) struct TopN<T, F> {
 }
 
 impl<T, F: Fn(&T, &T) -> Ordering> TopN<T, F> {
-    pub(super) fn new(count_max: usize, compare: F) -> TopN<T, F> {
+    pub(super) fn new(count_max: usize, bytes_of: fn(&T) -> usize, compare: F) -> TopN<T, F> {
         TopN {
             count_max,
             compare,
             total: 0,
             rows: Vec::new(),
-            bytes_of: |_| 0,
+            bytes_of,
             bytes: 0,
             first_left_out: None,
         }
     }
 
-    /// Sets how rows are measured, for rows whose texts can be long.
-    pub(super) fn sized_by(self, bytes_of: fn(&T) -> usize) -> TopN<T, F> {
-        TopN { bytes_of, ..self }
-    }
-
     pub(super) fn add(&mut self, row: T) {
         self.total += 1;
-        if self
-            .first_left_out
-            .as_ref()
-            .is_some_and(|out| (self.compare)(&row, out).is_ge())
+        if let Some(left_out) = &self.first_left_out
+            && (self.compare)(&row, left_out).is_ge()
         {
             return;
         }
@@ -66,16 +59,11 @@ impl<T, F: Fn(&T, &T) -> Ordering> TopN<T, F> {
     fn cut(&mut self) {
         self.rows.sort_unstable_by(&self.compare);
         self.bytes = 0;
-        let fitting = self.rows.iter().take(self.count_max).take_while(|row| {
-            let has_capacity = self.bytes < TEXT_BYTES_MAX;
-            self.bytes += if has_capacity {
-                (self.bytes_of)(row)
-            } else {
-                0
-            };
-            has_capacity
-        });
-        let count = fitting.count();
+        let mut count = 0;
+        while count < self.rows.len().min(self.count_max) && self.bytes < TEXT_BYTES_MAX {
+            self.bytes += (self.bytes_of)(&self.rows[count]);
+            count += 1;
+        }
         if let Some(row) = self.rows.drain(count..).next() {
             self.first_left_out = Some(row);
         }
@@ -96,11 +84,11 @@ mod tests {
 
     #[test]
     fn keeps_the_first_rows_and_counts_all() {
-        let mut first = TopN::new(3, Ord::cmp);
+        let mut first = TopN::new(3, |_| 0, Ord::cmp);
         (0..100).rev().for_each(|number| first.add(number));
         let listed = first.listed();
         assert_eq!((listed.total, listed.rows), (100, vec![0, 1, 2]));
-        let mut none = TopN::new(0, Ord::cmp);
+        let mut none = TopN::new(0, |_| 0, Ord::cmp);
         none.add(7);
         assert_eq!(none.listed().total, 1);
     }
@@ -108,7 +96,7 @@ mod tests {
     #[test]
     fn long_rows_end_a_list_early_and_leave_no_gap() {
         let size = |number: &u32| if *number < 50 { 2 << 20 } else { 1 };
-        let mut first = TopN::new(100, Ord::cmp).sized_by(size);
+        let mut first = TopN::new(100, size, Ord::cmp);
         (0..100).for_each(|number| first.add(number));
         let listed = first.listed();
         assert_eq!((listed.total, listed.rows), (100, vec![0, 1]));

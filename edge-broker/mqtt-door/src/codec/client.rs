@@ -139,14 +139,11 @@ fn frame(bytes: &[u8]) -> Result<Option<(usize, usize)>, Violation> {
 /// The topic, the QoS and the packet id of a PUBLISH, as soon as they have arrived.
 fn head(bytes: &[u8], header: usize, length: usize) -> Result<Option<Publish>, Violation> {
     let qos = QoS::from_bits((bytes[0] >> 1) & 0b11).ok_or(Violation::malformed("QoS is 3"))?;
+    let has_id = qos != QoS::AtMostOnce;
     let mut walk = Walk::new(&bytes[header..length.min(bytes.len())]);
     let read = walk.binary().and_then(|topic| {
         Ok(Publish {
-            pkid: if qos == QoS::AtMostOnce {
-                0
-            } else {
-                walk.u16()?
-            },
+            pkid: if has_id { walk.u16()? } else { 0 },
             topic: Bytes::copy_from_slice(topic),
             qos,
             ..Publish::default()
@@ -311,13 +308,11 @@ pub fn encode_connect(connect: &Connect, buffer: &mut BytesMut) {
 }
 
 fn connect_flags(connect: &Connect) -> u8 {
+    let will = connect.will.as_ref().map(|will| &will.publish);
     let will_flags = |will: &Publish| 0x04 | ((will.qos as u8) << 3) | (u8::from(will.retain) << 5);
     (u8::from(connect.user.is_some()) << 7)
         | (u8::from(connect.password.is_some()) << 6)
-        | connect
-            .will
-            .as_ref()
-            .map_or(0, |will| will_flags(&will.publish))
+        | will.map_or(0, will_flags)
         | (u8::from(connect.clean) << 1)
 }
 
@@ -378,10 +373,8 @@ pub fn encode_unsubscribe(version: Version, pkid: u16, filters: &[Bytes], buffer
 /// Formats a server's reason code as its name in the standard followed by its number.
 pub fn explain(reason: Reason) -> String {
     let name = REASONS.iter().find(|(code, _)| *code == reason.0);
-    format!(
-        "{} ({reason:?})",
-        name.map_or("reason code", |(_, name)| name)
-    )
+    let name = name.map_or("reason code", |(_, name)| name);
+    format!("{name} ({reason:?})")
 }
 
 const REASONS: &[(u8, &str)] = &[

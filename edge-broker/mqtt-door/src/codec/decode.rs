@@ -33,10 +33,7 @@ pub fn decode_connect(frame: BytesMut, header: usize) -> Result<Connect, Connect
         will: will.map(|will| convert_will(will, will_properties)),
         user: checked.user,
         password: checked.password,
-        properties: properties
-            .as_ref()
-            .map(connect_properties)
-            .unwrap_or_default(),
+        properties: properties.as_ref().map_or_default(connect_properties),
     })
 }
 
@@ -104,33 +101,28 @@ fn user_properties(from: Vec<(String, String)>) -> Vec<(Bytes, Bytes)> {
 }
 
 fn convert_will(will: theirs::LastWill, properties: Option<theirs::LastWillProperties>) -> Will {
-    let delay_s = properties
-        .as_ref()
-        .and_then(|p| p.delay_interval)
-        .unwrap_or(0);
+    let delay_s = properties.as_ref().and_then(|it| it.delay_interval);
     let properties = properties.map(|from| {
         Box::new(PublishProperties {
             payload_format: from.payload_format_indicator,
             expiry_s: from.message_expiry_interval,
-            topic_alias: None,
             response_topic: from.response_topic.map(Bytes::from),
             correlation_data: from.correlation_data,
             content_type: from.content_type.map(Bytes::from),
             user: user_properties(from.user_properties),
-            subscription_ids: Vec::new(),
+            ..PublishProperties::default()
         })
     });
     let publish = Publish {
-        dup: false,
         qos: QoS::from_bits(will.qos as u8).unwrap_or_default(),
         retain: will.retain,
-        pkid: 0,
         topic: will.topic,
         payload: will.message,
         properties,
+        ..Publish::default()
     };
     Will {
-        delay_s,
+        delay_s: delay_s.unwrap_or(0),
         publish,
         owner: None,
         heard: None,

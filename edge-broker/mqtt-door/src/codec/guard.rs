@@ -17,8 +17,7 @@ const FILTER_COUNT_MAX: usize = 10_000;
 pub(super) fn check(version: Version, first: u8, body: &[u8]) -> Result<(), Violation> {
     let mut walk = Walk::new(body);
     match first >> 4 {
-        8 => subscribe(version, &mut walk)?,
-        10 => unsubscribe(version, &mut walk)?,
+        kind @ (8 | 10) => filters(version, &mut walk, kind == 8)?,
         12 => {}
         14 => disconnect(version, &mut walk)?,
         _ => return Err(Violation::protocol("packet of a type that is not expected")),
@@ -28,10 +27,8 @@ pub(super) fn check(version: Version, first: u8, body: &[u8]) -> Result<(), Viol
 
 /// Fails if the packet has trailing bytes.
 pub(super) fn expect_end(walk: &Walk) -> Result<(), Violation> {
-    match walk.is_empty() {
-        true => Ok(()),
-        false => Err(Violation::malformed("packet is longer than its content")),
-    }
+    let too_long = Violation::malformed("packet is longer than its content");
+    walk.is_empty().ok_or(too_long)
 }
 
 pub(super) fn packet_id(walk: &mut Walk) -> Result<u16, Violation> {
@@ -41,22 +38,30 @@ pub(super) fn packet_id(walk: &mut Walk) -> Result<u16, Violation> {
     }
 }
 
-fn subscribe(version: Version, walk: &mut Walk) -> Result<(), Violation> {
+/// Checks a SUBSCRIBE, or an UNSUBSCRIBE, whose filters have no options.
+fn filters(version: Version, walk: &mut Walk, is_subscribe: bool) -> Result<(), Violation> {
+    let (allowed, empty) = match is_subscribe {
+        true => (property::SUBSCRIBE, "SUBSCRIBE without a filter"),
+        false => (property::UNSUBSCRIBE, "UNSUBSCRIBE without a filter"),
+    };
     packet_id(walk)?;
     if version == Version::V5 {
-        property::walk(walk, property::SUBSCRIBE)?;
+        property::walk(walk, allowed)?;
     }
     if walk.is_empty() {
-        return Err(Violation::protocol("SUBSCRIBE without a filter"));
+        return Err(Violation::protocol(empty));
     }
-    let mut count = 0;
-    while !walk.is_empty() {
-        check_count(&mut count)?;
+    for _ in 0..FILTER_COUNT_MAX {
         let filter = walk.text()?;
         check_filter_for(version, filter)?;
-        subscribe_options(version, walk.u8()?, shared(filter).is_some())?;
+        if is_subscribe {
+            subscribe_options(version, walk.u8()?, shared(filter).is_some())?;
+        }
+        if walk.is_empty() {
+            return Ok(());
+        }
     }
-    Ok(())
+    Err(Violation::quota("more than 10000 filters in one packet"))
 }
 
 fn subscribe_options(version: Version, options: u8, shared: bool) -> Result<(), Violation> {
@@ -77,30 +82,6 @@ fn subscribe_options(version: Version, options: u8, shared: bool) -> Result<(), 
     }
     if shared && options & 0b100 != 0 {
         return Err(Violation::protocol("No Local on a shared subscription"));
-    }
-    Ok(())
-}
-
-fn unsubscribe(version: Version, walk: &mut Walk) -> Result<(), Violation> {
-    packet_id(walk)?;
-    if version == Version::V5 {
-        property::walk(walk, property::UNSUBSCRIBE)?;
-    }
-    if walk.is_empty() {
-        return Err(Violation::protocol("UNSUBSCRIBE without a filter"));
-    }
-    let mut count = 0;
-    while !walk.is_empty() {
-        check_count(&mut count)?;
-        check_filter_for(version, walk.text()?)?;
-    }
-    Ok(())
-}
-
-fn check_count(filters: &mut usize) -> Result<(), Violation> {
-    *filters += 1;
-    if *filters > FILTER_COUNT_MAX {
-        return Err(Violation::quota("more than 10000 filters in one packet"));
     }
     Ok(())
 }

@@ -31,7 +31,8 @@ use self::walk::OVERLONG_VARINT;
 pub(crate) use connect::{ConnectRefusal, put_length, refuse_unread};
 pub use decode::decode_connect;
 pub(crate) use publishing::{
-    Alias, PLAIN_PUBACK_BYTES, encode_publish_head, publish_of, put_plain_puback, take_plain_puback,
+    Alias, PLAIN_PUBACK_BYTES, encode_publish_head, publish_of, put_plain_puback, put_text,
+    take_plain_puback,
 };
 pub use publishing::{Delivered, encode_publish, publish_bytes};
 
@@ -63,7 +64,7 @@ pub fn frame_bytes(
 }
 
 /// The lengths of the first packet's fixed header and of the whole packet, once they are known.
-pub(crate) fn lengths(buffer: &[u8]) -> Result<Option<(usize, usize)>, Violation> {
+fn lengths(buffer: &[u8]) -> Result<Option<(usize, usize)>, Violation> {
     let mut remaining = 0;
     for (at, byte) in buffer.iter().skip(1).take(4).enumerate() {
         remaining |= usize::from(byte & 0x7f) << (7 * at);

@@ -82,9 +82,7 @@ impl Reason {
     pub const RETAIN_NOT_SUPPORTED: Reason = Reason(0x9A);
     pub const QOS_NOT_SUPPORTED: Reason = Reason(0x9B);
     pub const SHARED_NOT_SUPPORTED: Reason = Reason(0x9E);
-}
 
-impl Reason {
     /// Whether the reason code is a refusal.
     pub const fn is_error(self) -> bool {
         self.0 >= 0x80

@@ -4,22 +4,22 @@
 use super::packet::{Reason, Violation};
 use super::walk::Walk;
 
-/// The properties allowed in one kind of packet, as a bit set of property ids.
+/// A set of property ids: those that a kind of packet allows, or those that one packet has.
 #[derive(Clone, Copy)]
-pub(super) struct Allowed(u64);
+pub(super) struct Ids(u64);
 
-impl Allowed {
-    const fn of(ids: &[u8]) -> Allowed {
+impl Ids {
+    const fn of(ids: &[u8]) -> Ids {
         let mut bits = 0;
         let mut at = 0;
         while at < ids.len() {
             bits |= 1 << ids[at];
             at += 1;
         }
-        Allowed(bits)
+        Ids(bits)
     }
 
-    fn has(self, id: u32) -> bool {
+    pub(super) fn has(self, id: u32) -> bool {
         id < 64 && self.0 & (1 << id) != 0
     }
 }
@@ -32,47 +32,35 @@ const USER: u32 = 38;
 const SUBSCRIPTION_ID: u32 = 11;
 
 /// CONNECT.
-pub(super) const CONNECT: Allowed = Allowed::of(&[17, 21, 22, 23, 25, 33, 34, 38, 39]);
+pub(super) const CONNECT: Ids = Ids::of(&[17, 21, 22, 23, 25, 33, 34, 38, 39]);
 /// A will.
-pub(super) const WILL: Allowed = Allowed::of(&[1, 2, 3, 8, 9, 24, 38]);
+pub(super) const WILL: Ids = Ids::of(&[1, 2, 3, 8, 9, 24, 38]);
 /// PUBLISH from a client: no subscription identifier (§3.3.4-6).
-pub(super) const PUBLISH: Allowed = Allowed::of(&[1, 2, 3, 8, 9, 35, 38]);
+pub(super) const PUBLISH: Ids = Ids::of(&[1, 2, 3, 8, 9, 35, 38]);
 /// PUBACK, PUBREC, PUBREL, PUBCOMP.
-pub(super) const ACK: Allowed = Allowed::of(&[31, 38]);
+pub(super) const ACK: Ids = Ids::of(&[31, 38]);
 /// SUBSCRIBE.
-pub(super) const SUBSCRIBE: Allowed = Allowed::of(&[11, 38]);
+pub(super) const SUBSCRIBE: Ids = Ids::of(&[11, 38]);
 /// UNSUBSCRIBE.
-pub(super) const UNSUBSCRIBE: Allowed = Allowed::of(&[38]);
+pub(super) const UNSUBSCRIBE: Ids = Ids::of(&[38]);
 /// DISCONNECT from a client: no server reference.
-pub(super) const DISCONNECT: Allowed = Allowed::of(&[17, 31, 38]);
-
-/// The ids of the properties found in a packet, as a bit set.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Seen {
-    bits: u64,
-}
-
-impl Seen {
-    pub(super) fn has(self, id: u8) -> bool {
-        self.bits & (1 << id) != 0
-    }
-}
+pub(super) const DISCONNECT: Ids = Ids::of(&[17, 31, 38]);
 
 /// Validates and consumes a property block, including its length prefix.
-pub(super) fn walk(packet: &mut Walk, allowed: Allowed) -> Result<Seen, Violation> {
+pub(super) fn walk(packet: &mut Walk, allowed: Ids) -> Result<Ids, Violation> {
     let length = packet.varint()?;
     let mut properties = packet.part(length as usize)?;
-    let mut seen = Seen::default();
+    let mut seen = Ids(0);
     let mut user_properties = 0;
     while !properties.is_empty() {
         let id = properties.varint()?;
         if !allowed.has(id) {
             return Err(unexpected(id));
         }
-        if seen.bits & (1 << id) != 0 && id != USER {
+        if seen.has(id) && id != USER {
             return Err(Violation::protocol("a property comes twice"));
         }
-        seen.bits |= 1 << id;
+        seen.0 |= 1 << id;
         user_properties += usize::from(id == USER);
         if user_properties > USER_COUNT_MAX {
             return Err(Violation::quota("more than 1000 user properties"));
@@ -137,37 +125,22 @@ fn value(walk: &mut Walk, id: u32) -> Result<(), Violation> {
 }
 
 fn flag(walk: &mut Walk) -> Result<(), Violation> {
-    if walk.u8()? > 1 {
-        return Err(Violation::protocol(
-            "a property that is 0 or 1 has another value",
-        ));
-    }
-    Ok(())
+    let what = "a property that is 0 or 1 has another value";
+    (walk.u8()? <= 1).ok_or(Violation::protocol(what))
 }
 
 fn not_zero(value: u32, what: &'static str) -> Result<(), Violation> {
-    if value == 0 {
-        return Err(Violation::protocol(what));
-    }
-    Ok(())
+    (value != 0).ok_or(Violation::protocol(what))
 }
 
 fn response_topic(walk: &mut Walk) -> Result<(), Violation> {
     let topic = walk.text()?;
-    if topic.is_empty() || topic.bytes().any(|b| b == b'+' || b == b'#') {
-        return Err(Violation::protocol(
-            "response topic is empty or has wildcards",
-        ));
-    }
-    Ok(())
+    let is_name = !topic.is_empty() && !topic.contains(['+', '#']);
+    let what = "response topic is empty or has wildcards";
+    is_name.ok_or(Violation::protocol(what))
 }
 
 fn topic_alias(walk: &mut Walk) -> Result<(), Violation> {
-    if walk.u16()? == 0 {
-        return Err(Violation::new(
-            Reason::TOPIC_ALIAS_INVALID,
-            "topic alias is 0",
-        ));
-    }
-    Ok(())
+    let zero = Violation::new(Reason::TOPIC_ALIAS_INVALID, "topic alias is 0");
+    (walk.u16()? != 0).ok_or(zero)
 }

@@ -96,10 +96,9 @@ pub(crate) fn publish_of(
     if topic.len() > usize::from(u16::MAX) {
         return Err(Violation::malformed("topic has more than 65535 bytes"));
     }
-    let properties = if properties.is_empty() {
-        &[0]
-    } else {
-        properties
+    let properties = match properties {
+        [] => &[0],
+        some => some,
     };
     let id: &[u8] = if qos == 0 { &[] } else { &[0, 1] };
     let length = 2 + topic.len() + id.len() + properties.len() + payload.len();
@@ -194,7 +193,7 @@ pub(super) fn encode_ack(
     }
 }
 
-pub(super) fn put_text(buffer: &mut BytesMut, text: &[u8]) {
+pub(crate) fn put_text(buffer: &mut BytesMut, text: &[u8]) {
     buffer.extend_from_slice(&(text.len() as u16).to_be_bytes());
     buffer.extend_from_slice(text);
 }
@@ -246,11 +245,8 @@ pub fn publish_bytes(version: Version, publish: &Publish, delivery: Delivered) -
 
 /// Returns the packet's Remaining Length and the length of its properties.
 fn publish_remaining(version: Version, publish: &Publish, delivery: Delivered) -> (usize, usize) {
-    let id = if delivery.qos == QoS::AtMostOnce {
-        0
-    } else {
-        2
-    };
+    let has_id = delivery.qos != QoS::AtMostOnce;
+    let id = if has_id { 2 } else { 0 };
     let base = 2 + delivery.topic(publish).len() + id + publish.payload.len();
     if version != Version::V5 {
         return (base, 0);

@@ -12,10 +12,7 @@ pub fn check_name(name: &[u8]) -> Result<(), Violation> {
     let bad = name
         .iter()
         .fold(false, |bad, b| bad | matches!(b, b'+' | b'#' | 0));
-    if bad {
-        return Err(Violation::malformed("topic contains + or # or NUL"));
-    }
-    Ok(())
+    (!bad).ok_or(Violation::malformed("topic contains + or # or NUL"))
 }
 
 /// Validates a client's filter. Before MQTT 5, an incomplete shared filter such as `$share/x` is
@@ -33,17 +30,15 @@ pub(crate) fn check_filter(filter: &str) -> Result<(), Violation> {
     if filter.is_empty() {
         return Err(Violation::malformed("filter is empty"));
     }
-    match shared(filter) {
-        None => check_levels(filter),
-        Some((name, rest)) => {
-            if name.is_empty() || name.bytes().any(|b| b == b'+' || b == b'#') || rest.is_empty() {
-                return Err(Violation::malformed(
-                    "shared filter is not $share/NAME/FILTER",
-                ));
-            }
-            check_levels(rest)
-        }
+    let Some((name, rest)) = shared(filter) else {
+        return check_levels(filter);
+    };
+    if name.is_empty() || name.contains(['+', '#']) || rest.is_empty() {
+        return Err(Violation::malformed(
+            "shared filter is not $share/NAME/FILTER",
+        ));
     }
+    check_levels(rest)
 }
 
 /// Splits a shared subscription into its name and its filter, which is empty if missing.

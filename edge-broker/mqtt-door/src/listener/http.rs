@@ -89,10 +89,13 @@ impl PendingConnection<Stream> {
         }
         let violation = match check_name(request.topic.as_bytes()) {
             Err(violation) => violation,
-            Ok(()) if request.purpose == Purpose::Publish => match self.begin_packet(&request) {
-                Ok(start) => return self.publish(&request, admitted, start).await,
-                Err(violation) => violation,
-            },
+            Ok(()) if request.purpose == Purpose::Publish => {
+                let start = PacketStart::of(&request, self.hub.config.get().mqtt.packet_bytes_max);
+                match start.check(request.body.declared_bytes()) {
+                    Ok(()) => return self.publish(&request, admitted, start).await,
+                    Err(violation) => violation,
+                }
+            }
             Ok(()) => match self.send_retained(&request, &admitted).await {
                 Ok(sent) => return sent,
                 Err(violation) => violation,
@@ -119,7 +122,7 @@ impl PendingConnection<Stream> {
 
     /// Counts and logs an invalid request, and returns its response.
     fn note_invalid(&self, (status, what): Refusal) -> Response {
-        refuse_layer::<()>(&self.hub, &self.peer, &Refused::new(what));
+        refuse_layer(&self.hub, &self.peer, &Refused::new(what));
         Response::text(status, &what)
     }
 
@@ -197,13 +200,6 @@ impl PendingConnection<Stream> {
             // The response must not reveal whether the user exists. Only the log message does.
             Err(_) => Err(Response::text(401, &"bad user name or password")),
         })
-    }
-
-    /// Fails if the declared body makes the packet too large.
-    fn begin_packet(&self, request: &Request) -> Result<PacketStart, Violation> {
-        let start = PacketStart::of(request, self.hub.config.get().mqtt.packet_bytes_max);
-        start.check(request.body.declared_bytes())?;
-        Ok(start)
     }
 
     async fn publish(

@@ -48,14 +48,12 @@ fn still_in_use() -> NoSlot {
 pub(super) async fn lease_quota(hub: &Hub, admitted: &Admitted) -> Result<QuotaLease, Violation> {
     let (client_id, user) = (&admitted.client_id, admitted.access.user());
     let replaces = hub.clients.is_connected_as(client_id, user);
-    let quota = hub
-        .accounts
-        .lease_quota(user, replaces)
-        .map_err(|too_many| {
-            let count_max = too_many.0 as usize;
-            let limit = Limit::passed("its quota", count_max + 1, count_max);
-            Violation::quota("its user has too many connections").by(limit)
-        })?;
+    let leased = hub.accounts.lease_quota(user, replaces);
+    let quota = leased.map_err(|too_many| {
+        let count_max = too_many.0 as usize;
+        let limit = Limit::passed("its quota", count_max + 1, count_max);
+        Violation::quota("its user has too many connections").by(limit)
+    })?;
     if quota.limits_publishing() && !await_predecessors(hub, client_id, &quota).await {
         let what = "messages of earlier connections still wait for the quota of its user";
         return Err(Violation::quota(what).by(Limit::of(RIGHTS)));

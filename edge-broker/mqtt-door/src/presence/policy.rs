@@ -1,7 +1,5 @@
 //! The settings of presence: which clients have it, under which topics, and for how long.
 
-use std::fmt::Write;
-
 use bytes::Bytes;
 use door::stands_for;
 use settings::{Piece, pieces};
@@ -95,10 +93,7 @@ fn push_encoded(topic: &mut String, name: &str) {
         let bytes = letter.encode_utf8(&mut buffer).as_bytes();
         let hides_topic = letter == '$' && topic.is_empty();
         if "/+#%".contains(letter) || hides_topic || !is_accepted(bytes) {
-            // Writing to a String cannot fail.
-            let _ = bytes
-                .iter()
-                .try_for_each(|byte| write!(topic, "%{byte:02X}"));
+            topic.push_str(&base::percent_encode(bytes));
         } else {
             topic.push(letter);
         }

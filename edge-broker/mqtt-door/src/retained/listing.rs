@@ -64,26 +64,31 @@ impl Retained {
     /// Returns the first messages that match a filter, in topic order, and the total number of
     /// matches.
     pub(crate) async fn list(&self, filter: &[u8], count_max: usize) -> (Vec<RetainedInfo>, u64) {
-        let moment = self.now();
+        let (mut total, mut topics, mut topic_bytes) = (0, Vec::new(), 0);
+        let take = |topic: Bytes| {
+            total += 1;
+            if topics.len() < count_max && topic_bytes < TOPIC_BYTES_MAX {
+                topic_bytes += topic.len();
+                topics.push(topic);
+            }
+        };
+        let moment = self.each_topic(filter, take).await;
+        (self.read_all(topics, moment).await, total)
+    }
+
+    /// Calls `take` with the matching topics in order, and returns the moment that they are from.
+    pub(crate) async fn each_topic(&self, filter: &[u8], mut take: impl FnMut(Bytes)) -> Moment {
+        let (moment, mut after) = (self.now(), None);
         self.caught_up(moment).await;
-        let (mut total, mut topics, mut after) = (0, Vec::new(), None);
-        let mut topic_bytes = 0;
         loop {
             let page = self.index().page(filter, moment, after.as_ref(), &PAGE);
-            total += page.found.len() as u64;
-            for (topic, _) in page.found {
-                if topics.len() < count_max && topic_bytes < TOPIC_BYTES_MAX {
-                    topic_bytes += topic.len();
-                    topics.push(topic);
-                }
-            }
+            page.found.into_iter().for_each(|(topic, _)| take(topic));
             after = page.rest_after;
             if after.is_none() {
-                break;
+                return moment;
             }
             smol::future::yield_now().await;
         }
-        (self.read_all(topics, moment).await, total)
     }
 
     async fn read_all(&self, topics: Vec<Bytes>, moment: Moment) -> Vec<RetainedInfo> {
@@ -142,9 +147,6 @@ impl Retained {
 }
 
 fn content(message: &Message) -> RetainedContent {
-    RetainedContent::new(
-        &message.publish.payload,
-        message.stored_ms,
-        message.input_topics(),
-    )
+    let payload = &message.publish.payload;
+    RetainedContent::new(payload, message.stored_ms, message.input_topics())
 }

@@ -11,56 +11,27 @@ use edge_site::state::ClientChange;
 
 use super::{END_TIMEOUT, SessionStore, string};
 
-/// The owner of a session according to the log.
-#[derive(Default)]
-pub(crate) struct Ownership {
-    owner: Option<Identity>,
-}
-
-impl Ownership {
-    /// The owner, if that is a different user from `who`. An anonymous session has no owner.
-    pub(crate) fn other_than(&self, who: &Identity) -> Option<&Identity> {
-        let is_other = |owner: &&Identity| owner.user().is_some() && !owner.has_user_of(who);
-        self.owner.as_ref().filter(is_other)
-    }
-}
-
 impl SessionStore {
-    /// Looks up the owner of a client id's session. `will_be_persistent` is whether the connecting
+    /// Looks up the owner of a client id's session. `will_be_kept` is whether the connecting
     /// client requests a persistent session.
-    pub(crate) async fn ownership(&self, client_id: &Bytes, will_be_persistent: bool) -> Ownership {
-        if !will_be_persistent && !self.knows(client_id) && !self.site.is_founded() {
-            return Ownership::default();
+    pub(crate) async fn owner_of(&self, client_id: &Bytes, will_be_kept: bool) -> Option<Identity> {
+        if !will_be_kept && !self.knows(client_id) && !self.site.is_founded() {
+            return None;
         }
         let client = string(client_id);
         let query = self.site.ask(move |state| {
-            let is_persistent = state
-                .clients
-                .get(&client)
-                .is_some_and(|one| one.expiry_s > 0);
-            let owner = match is_persistent {
-                true => state.clients.owner_of(&client),
-                false => None,
-            };
-            Ownership {
-                owner: owner.and_then(Identity::parse),
-            }
+            state.clients.get(&client).filter(|one| one.expiry_s > 0)?;
+            Identity::parse(state.clients.owner_of(&client)?)
         });
         query.await.unwrap_or_default()
     }
 
-    /// Records `who` as the owner of a persistent session. If sessions are bound to users
-    /// (`is_bound`), this waits for a new owner to be stored before the client is accepted.
-    pub(crate) async fn note_owner(
-        &self,
-        client_id: &Bytes,
-        who: &Identity,
-        before: &Ownership,
-        is_bound: bool,
-    ) {
+    /// Records `who` as the owner of a persistent session. If that binds the session to a new user
+    /// (`binds`), this waits for the owner to be stored before the client is accepted.
+    pub(crate) async fn note_owner(&self, client_id: &Bytes, who: &Identity, binds: bool) {
         let owner = ClientChange::Owner(who.as_str().to_owned());
         self.site.note_client(&string(client_id), owner);
-        if is_bound && who.user().is_some() && before.owner.as_ref() != Some(who) {
+        if binds && who.user().is_some() {
             // After a timeout, the change is still stored once the log accepts writes again.
             let _ = base::within(END_TIMEOUT, self.commit_changes(Vec::new())).await;
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Subscriber, Subscriptions};
+use super::Subscriptions;
 use crate::message::string;
 use crate::protocol::Subscription;
 
@@ -24,8 +24,7 @@ pub struct SubscriptionInfo {
 }
 
 impl SubscriptionInfo {
-    /// Returns the entry for a member of a shared subscription, since members are not in the tree.
-    pub(crate) fn of_shared(client_id: &[u8], subscription: &Subscription) -> SubscriptionInfo {
+    pub(crate) fn of(client_id: &[u8], subscription: &Subscription) -> SubscriptionInfo {
         let filter = &subscription.filter;
         SubscriptionInfo {
             filter: string(&filter.filter),
@@ -34,19 +33,6 @@ impl SubscriptionInfo {
             no_local: filter.no_local,
             retain_as_published: filter.retain_as_published,
             subscription_id: subscription.subscription_id,
-        }
-    }
-}
-
-impl Subscriber {
-    fn info(&self, filter: &[u8], client_id: &[u8]) -> SubscriptionInfo {
-        SubscriptionInfo {
-            filter: string(filter),
-            client_id: string(client_id),
-            qos: self.qos as u8,
-            no_local: self.no_local,
-            retain_as_published: self.retain_as_published,
-            subscription_id: self.subscription_id,
         }
     }
 }
@@ -65,7 +51,8 @@ impl Subscriptions {
                 let mailbox = tree.mailboxes.get(session);
                 let client_id = mailbox.map(|mailbox| &mailbox.client_id);
                 if let Some(client_id) = client_id.filter(|client_id| wanted(filter, client_id)) {
-                    visit(subscriber.info(filter, client_id));
+                    let subscription = subscriber.subscription(Bytes::copy_from_slice(filter));
+                    visit(SubscriptionInfo::of(client_id, &subscription));
                 }
             }
             false

@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 
 use super::request::Request;
 use crate::codec::packet::{Version, Violation};
-use crate::codec::{frame_bytes, put_length};
+use crate::codec::{frame_bytes, put_length, put_text};
 
 /// The largest remaining length that MQTT can express.
 const LENGTH_MAX: usize = (1 << 28) - 1;
@@ -22,14 +22,15 @@ pub(super) struct PacketStart {
 
 impl PacketStart {
     pub(super) fn of(request: &Request, packet_bytes_max: usize) -> PacketStart {
+        // The texts come from the head of a request, so their lengths fit into 16 bits.
         let mut properties = BytesMut::new();
         for (name, value) in &request.properties {
             properties.put_u8(USER_PROPERTY);
-            put_text(&mut properties, name);
-            put_text(&mut properties, value);
+            put_text(&mut properties, name.as_bytes());
+            put_text(&mut properties, value.as_bytes());
         }
         let mut content = BytesMut::new();
-        put_text(&mut content, &request.topic);
+        put_text(&mut content, request.topic.as_bytes());
         content.put_u16(PACKET_ID);
         put_length(&mut content, properties.len());
         content.extend_from_slice(&properties);
@@ -60,10 +61,4 @@ impl PacketStart {
         put_length(&mut header, length.min(LENGTH_MAX));
         header
     }
-}
-
-/// The text comes from the head of a request, so its length fits into 16 bits.
-fn put_text(buffer: &mut BytesMut, text: &str) {
-    buffer.put_u16(text.len() as u16);
-    buffer.extend_from_slice(text.as_bytes());
 }

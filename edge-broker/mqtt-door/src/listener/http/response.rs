@@ -68,13 +68,13 @@ impl Response {
             413 => "Content Too Large",
             _ => "Service Unavailable",
         };
-        let sharing = self.origin.as_ref().map_or_else(String::new, |origin| {
+        let sharing = self.origin.as_ref().map_or_default(|origin| {
             format!(
                 "Access-Control-Allow-Origin: {origin}\r\nVary: Origin\r\n\
                  Access-Control-Allow-Headers: Authorization\r\nAccess-Control-Max-Age: 600\r\n"
             )
         });
-        let modified = self.modified_ms.map_or_else(String::new, |ms| {
+        let modified = self.modified_ms.map_or_default(|ms| {
             let time = UNIX_EPOCH + Duration::from_millis(ms.clamp(0, DATE_MS_MAX) as u64);
             format!("Last-Modified: {}\r\n", httpdate::fmt_http_date(time))
         });

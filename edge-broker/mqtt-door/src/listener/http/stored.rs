@@ -39,6 +39,8 @@ const NO_RIGHT: &str = "the user needs the right $history/# or $last/#, besides 
                         topics: edge-broker user set NAME --add --subscribe '$history/#' \
                         --subscribe '$last/#'";
 
+const RIGHTS_CHANGED: &str = "the user's login or rights have changed";
+
 const NO_PLACE: &str = "the user has its share of the answers that are sent at once: ask again";
 
 /// How a request ends.
@@ -77,10 +79,7 @@ impl Asked<'_> {
             Unanswered::Stopping => Response::text(503, &Stopping),
         })?;
         if !self.is_still_allowed() {
-            return Err(Response::text(
-                403,
-                &"the user's login or rights have changed",
-            ));
+            return Err(Response::text(403, &RIGHTS_CHANGED));
         }
         let mut headers = String::new();
         if self.is_chunked() {
@@ -175,12 +174,8 @@ impl PendingConnection<Stream> {
                 Some(())
             }
             Outcome::Refused(refusal) => {
-                send(
-                    &self.hub,
-                    &mut self.stream,
-                    refusal.for_origin(&request.origin),
-                )
-                .await
+                let response = refusal.for_origin(&request.origin);
+                send(&self.hub, &mut self.stream, response).await
             }
             Outcome::BrokenOff => None,
         }
@@ -212,12 +207,8 @@ impl PendingConnection<Stream> {
         request: &Request,
         admitted: &Admitted,
     ) -> Result<Question, Response> {
-        let parsed = Question::parse(
-            subject,
-            &request.topic,
-            &request.properties,
-            base::wall_ms(),
-        );
+        let (filter, fields) = (&request.topic, &request.properties);
+        let parsed = Question::parse(subject, filter, fields, base::wall_ms());
         let question = parsed.map_err(|text| Response::text(400, &text))?;
         let violation = if !may_ask(&admitted.access, &question) {
             Violation::new(Reason::NOT_AUTHORIZED, NO_RIGHT).by(Limit::of(RIGHTS))
