@@ -34,7 +34,7 @@ pub(crate) use self::missed::release_missed;
 pub(crate) use self::reconcile::reconcile;
 use crate::codec::packet::Will;
 use crate::hub::Hub;
-use crate::publish::{send_deferred_will, send_will};
+use crate::publish::{send_fenced_will, send_will};
 use crate::retained::Moment;
 use crate::session::clients::Signal;
 use crate::session::{Basis, Fetched, View, will};
@@ -135,7 +135,8 @@ pub(crate) fn send_deferred_wills(hub: &Arc<Hub>, is_stop: bool) -> Vec<Task<()>
         base::spawn(async move {
             let is_unclaimed = hub.sessions.claimed(&client_id).await.0 <= seen;
             if is_unclaimed && !hub.clients.is_served(&client_id) {
-                send_deferred_will(&hub, will, &client_id).await;
+                // Its session may be at another gateway by now.
+                send_fenced_will(&hub, will, &client_id, true).await;
             } else if !hub.clients.is_connected(&client_id) {
                 hub.wills.forget(&client_id);
             }
@@ -156,9 +157,8 @@ async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends
     if !is_exact || sessions.is_in_use(client_id) {
         position = view.logged.map_or(position, |logged| logged.position);
     } else if let Some(acknowledged) = sessions.acknowledged(client_id) {
-        changes.push(ClientChange::Delivery(DeliveryChange::Acknowledged(
-            acknowledged,
-        )));
+        let change = DeliveryChange::Acknowledged(acknowledged);
+        changes.push(ClientChange::Delivery(change));
     }
     settle_will(hub, client_id, will, view, ends).await;
     changes.push(ClientChange::HandedOver {
@@ -215,9 +215,8 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     create_topics(hub.clone()).await;
     for client_id in hub.clients.ids() {
         if !hub.sessions.knows(&client_id) {
-            let client = String::from_utf8_lossy(&client_id);
             // Record that the client is connected, with a session expiry interval of 0.
-            hub.site.note_client(&client, ClientChange::Kept(0));
+            hub.sessions.note(&client_id, ClientChange::Kept(0));
         }
     }
     let groups: Vec<_> = lock(&hub.sessions.groups).values().cloned().collect();

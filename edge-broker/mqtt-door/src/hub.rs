@@ -110,38 +110,13 @@ impl Hub {
         let bytes_max = config.mqtt.retained_index_bytes_max;
         let retained = Retained::new(site.clone(), monitor.clone(), spool.clone(), bytes_max);
         let retained = Arc::new(retained);
-        let sessions = SessionStore::new(
-            site.clone(),
-            monitor.clone(),
-            router.clone(),
-            subscriptions.clone(),
-            &config.mqtt,
-        );
-        let wills = Wills::new(
-            site.clone(),
-            monitor.clone(),
-            sessions.claims.clone(),
-            retained.clone(),
-        );
+        let sessions = SessionStore::new(&site, &monitor, &router, &subscriptions, &config.mqtt);
+        let wills = Wills::new(&site, &monitor, &sessions.claims, &retained);
         let current = router.clone();
         let history = History::new(site.clone(), Arc::new(move || current.routes()));
         let early = EarlyValues::new(&history, &spool);
-        let relay = Relay::new(
-            site.clone(),
-            monitor.clone(),
-            router.clone(),
-            subscriptions.clone(),
-            early.clone(),
-        );
-        let relay = Arc::new(relay);
-        let sequencer = Sequencer::new(
-            site.clone(),
-            monitor.clone(),
-            subscriptions.clone(),
-            retained.clone(),
-            relay.clone(),
-            early,
-        );
+        let relay = Arc::new(Relay::new(&site, &monitor, &router, &subscriptions, &early));
+        let sequencer = Sequencer::new(&site, &monitor, &subscriptions, &retained, &relay, early);
         let hub = Hub {
             presence: Arc::new(Presence::new(monitor.clone())),
             submit: Arc::new(Submit(site.clone())).into(),

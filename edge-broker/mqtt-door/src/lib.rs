@@ -410,14 +410,15 @@ impl Broker {
         self.hub.router.routes().initial_settings(topic)
     }
 
-    /// Sets the callback that sends QoS 0 messages to another gateway of the site, named by its
-    /// store id. `send` returns false if the link is slow, and the message is then counted as
+    /// Sets, once, the callback that sends QoS 0 messages to another gateway of the site, named by
+    /// its store id. `send` returns false if the link is slow, and the message is then counted as
     /// lost.
     ///
     /// `send` must not block. A message has at most 64 KiB and need not arrive. The receiving
     /// gateway passes it to `handle_live_message`.
     pub fn set_live_sender(&self, send: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
-        self.hub.relay.set_forwarder(send);
+        let outcome = self.hub.relay.forwarder.set(Box::new(send));
+        debug_assert!(outcome.is_ok(), "the sender is set only once");
     }
 
     /// Handles a QoS 0 message from another gateway. Each gateway's messages arrive in order.

@@ -50,19 +50,19 @@ pub(crate) struct Sequencer {
 
 impl Sequencer {
     pub(crate) fn new(
-        site: Site,
-        monitor: Arc<Monitor>,
-        subscriptions: Arc<Subscriptions>,
-        retained: Arc<Retained>,
-        relay: Arc<Relay>,
+        site: &Site,
+        monitor: &Arc<Monitor>,
+        subscriptions: &Arc<Subscriptions>,
+        retained: &Arc<Retained>,
+        relay: &Arc<Relay>,
         early: EarlyValues,
     ) -> Sequencer {
         Sequencer {
-            site,
-            monitor,
-            subscriptions,
-            retained,
-            relay,
+            site: site.clone(),
+            monitor: monitor.clone(),
+            subscriptions: subscriptions.clone(),
+            retained: retained.clone(),
+            relay: relay.clone(),
             early,
             order: Arc::default(),
             held: Mutex::default(),
@@ -121,10 +121,8 @@ impl Sequencer {
     ) {
         self.retained.index().expect(&publish.topic, append.clone());
         if publish.qos == QoS::AtMostOnce {
-            self.deliver_in_turn(
-                Arc::new(unpinned(publish, client_id, wall_ms())),
-                Some(append),
-            );
+            let message = Arc::new(unpinned(publish, client_id, wall_ms()));
+            self.deliver_in_turn(message, Some(append));
         }
     }
 
@@ -227,16 +225,15 @@ impl Sequencer {
 
     /// Delivers a QoS 0 message, or lets a waiting publish proceed.
     fn proceed(&self, waiting: Waiting<Sender<OrderGuard>>) -> Option<PauseEnd> {
+        let (relay, last) = (&self.relay, self.order.last_append(waiting.slot));
         match waiting.next {
             Next::Message { message, retained } => {
-                let last = self.order.last_append(waiting.slot);
                 match retained.as_ref().map(AppendNumber::storage) {
                     None | Some(Storage::Appended) => {
-                        self.relay
-                            .forward(&message.publish, &message.client_id, last);
+                        relay.forward(&message.publish, &message.client_id, last);
                     }
                     // Other gateways cannot get it from the log.
-                    Some(_) => self.relay.send(&message.publish, &message.client_id, last),
+                    Some(_) => relay.send(&message.publish, &message.client_id, last),
                 }
                 let make_visible = |append| self.retained.make_visible(&message, append);
                 let since = retained.map_or(Moment::MAX, make_visible);
@@ -246,11 +243,7 @@ impl Sequencer {
                     .deliver_live(&waiting.topic, &client_id, since, || at_qos_0(message))
             }
             Next::Unstored(it) => {
-                self.relay.send(
-                    &it.publish,
-                    &it.client_id,
-                    self.order.last_append(waiting.slot),
-                );
+                relay.send(&it.publish, &it.client_id, last);
                 self.subscriptions
                     .deliver_live(&waiting.topic, &it.client_id, Moment::MAX, || it.clone())
             }

@@ -157,20 +157,20 @@ const END_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl SessionStore {
     pub(crate) fn new(
-        site: Site,
-        monitor: Arc<Monitor>,
-        router: Arc<Router>,
-        subscriptions: Arc<Subscriptions>,
+        site: &Site,
+        monitor: &Arc<Monitor>,
+        router: &Arc<Router>,
+        subscriptions: &Arc<Subscriptions>,
         mqtt: &MqttConfig,
     ) -> SessionStore {
         SessionStore {
             payloads: Payloads::new(site.memory().doors()),
-            unread: unread::Unread::new(&site),
+            unread: unread::Unread::new(site),
             claims: Arc::new(Claims::new(!site.is_founded())),
-            site,
-            monitor,
-            router,
-            subscriptions,
+            site: site.clone(),
+            monitor: monitor.clone(),
+            router: router.clone(),
+            subscriptions: subscriptions.clone(),
             limits: limits::SessionLimits::of(mqtt),
             known: Mutex::default(),
             groups: Groups::default(),
@@ -209,10 +209,15 @@ impl SessionStore {
         // one.
         let is_logged = request.expiry_s > 0 || found.opened.is_present || self.site.is_founded();
         if is_logged && !request.is_claimed {
-            let set_expiry = ClientChange::Kept(request.expiry_s);
-            self.site.note_client(&string(client_id), set_expiry);
+            self.note(client_id, ClientChange::Kept(request.expiry_s));
         }
         Some(found)
+    }
+
+    /// Records a change of a session in the log, without waiting for that.
+    pub(crate) fn note(&self, client_id: &[u8], change: ClientChange) {
+        let client = String::from_utf8_lossy(client_id);
+        self.site.note_client(&client, change);
     }
 
     fn open_new(&self, client_id: &Bytes, request: SessionRequest, will: Option<Will>) -> Found {
@@ -225,10 +230,8 @@ impl SessionStore {
                 true => Recorded::Unknown,
                 false => Recorded::Mark,
             };
-            lock(&self.known).insert(
-                client_id.clone(),
-                SessionEntry::new(mailbox.clone(), position),
-            );
+            let entry = SessionEntry::new(mailbox.clone(), position);
+            lock(&self.known).insert(client_id.clone(), entry);
         }
         Found {
             opened: Opened::new(Session::new(client_id.clone(), request.expiry_s)),
@@ -263,8 +266,7 @@ impl SessionStore {
     pub(crate) fn note_if_void(&self, session: &Session) {
         let is_empty = session.filters().len() == 0 && session.marks.is_empty();
         if session.lacks_subscriptions && is_empty && !self.site.is_founded() {
-            let client = string(&session.client_id);
-            self.site.note_client(&client, ClientChange::Ended);
+            self.note(&session.client_id, ClientChange::Ended);
         }
     }
 
@@ -330,10 +332,13 @@ impl SessionStore {
             if self.claims.claim_of(client_id).is_some() && !self.knows(client_id) {
                 self.claims.forget(client_id);
             }
-            let gone = ClientChange::Ended;
-            self.site.note_client(&string(client_id), gone);
-            self.flush_last_leaves();
+            self.note_ended(client_id);
         }
+    }
+
+    fn note_ended(&self, client_id: &[u8]) {
+        self.note(client_id, ClientChange::Ended);
+        self.flush_last_leaves();
     }
 
     /// Keeps or ends the session of a client that leaves.
@@ -341,9 +346,7 @@ impl SessionStore {
         let client_id = session.client_id.clone();
         if !session.is_persistent() {
             self.end(mailbox, &session, session.cause_of_end());
-            self.site
-                .note_client(&string(&client_id), ClientChange::Ended);
-            return self.flush_last_leaves();
+            return self.note_ended(&client_id);
         }
         session.park();
         if std::mem::take(&mut session.has_new_expiry) {
@@ -361,8 +364,7 @@ impl SessionStore {
             known.away = Some(self.hold_away(session, since_ms));
         }
         self.detach(mailbox);
-        self.site
-            .note_client(&string(&client_id), ClientChange::Left);
+        self.note(&client_id, ClientChange::Left);
     }
 
     /// Keeps what the client of a session that has just left has had beyond its position.
@@ -378,13 +380,11 @@ impl SessionStore {
 
     /// Records a session's new expiry in the log, unless another gateway owns it by now.
     fn note_expiry(&self, client_id: &Bytes, expiry_s: u32) {
-        let client = string(client_id);
         let seen = self.site.committed_index();
         if self.site.is_founded() {
-            let unclaimed = ClientChange::Unclaimed { seen };
-            self.site.note_client(&client, unclaimed);
+            self.note(client_id, ClientChange::Unclaimed { seen });
         }
-        self.site.note_client(&client, ClientChange::Kept(expiry_s));
+        self.note(client_id, ClientChange::Kept(expiry_s));
     }
 
     /// Evicts the session that has been offline longest, if `mqtt.sessions_max` is reached.
@@ -421,9 +421,7 @@ impl SessionStore {
             "the session of client {} is over, {why}; {queued} messages waited for it",
             name(client_id)
         );
-        self.site
-            .note_client(&string(client_id), ClientChange::Ended);
-        self.flush_last_leaves();
+        self.note_ended(client_id);
         self.claims.forget(client_id);
         session.take_will()
     }
@@ -512,7 +510,7 @@ impl SessionStore {
             let position = update.handle_session(entry.mailbox.first_frame(), entry.floor);
             if let Some(acknowledged) = entry.mailbox.lock().poll_acknowledged() {
                 let change = ClientChange::Delivery(DeliveryChange::Acknowledged(acknowledged));
-                self.site.note_client(&string(client_id), change);
+                self.note(client_id, change);
             }
             if position != entry.position {
                 entry.position = position;
@@ -532,11 +530,8 @@ impl SessionStore {
     pub(crate) fn counts(&self) -> (u64, u64) {
         let known = lock(&self.known);
         let groups = known.keys().filter(|id| filter_of(id).is_some()).count();
-        let away = known.values().filter(|one| one.away.is_some());
-        (
-            known.len().saturating_sub(groups) as u64,
-            away.count() as u64,
-        )
+        let away = known.values().filter(|one| one.away.is_some()).count();
+        ((known.len() - groups) as u64, away as u64)
     }
 }
 

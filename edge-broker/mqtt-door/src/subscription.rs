@@ -118,6 +118,10 @@ impl Subscriber {
         }
     }
 
+    fn start(&self) -> (Moment, u64) {
+        (self.since, self.since_proposal)
+    }
+
     /// Whether a message of this frame came after the subscription began. `proposal` is 0 unless
     /// the message was in this gateway's spool.
     #[inline]
@@ -254,11 +258,7 @@ impl Subscriptions {
         let subscriber = match tree.subscribers.remove(&filter.filter, mailbox.id) {
             Some(old) => Subscriber {
                 is_stored_late: old.is_stored_late,
-                ..Subscriber::new(
-                    subscription,
-                    (old.since, old.since_proposal),
-                    old.generation,
-                )
+                ..Subscriber::new(subscription, old.start(), old.generation)
             },
             None => {
                 mailbox.toggle_filter(&filter.filter, now.1);
@@ -279,16 +279,14 @@ impl Subscriptions {
         if subscription.is_new || subscription.is_shared() {
             return !subscription.is_new;
         }
-        let (mut tree, filter) = (self.tree_mut(), &subscription.filter);
-        let Some(old) = tree.subscribers.remove(&filter.filter, session) else {
-            return false;
+        let filter = &subscription.filter;
+        let is_same = |old: &mut Subscriber| {
+            (old.qos, old.no_local) == (filter.qos, filter.no_local)
+                && old.retain_as_published == filter.retain_as_published
+                && old.is_live_replay == filter.is_live_replay()
+                && old.subscription_id == subscription.subscription_id
         };
-        let is_same = (old.qos, old.no_local) == (filter.qos, filter.no_local)
-            && old.retain_as_published == filter.retain_as_published
-            && old.is_live_replay == filter.is_live_replay()
-            && old.subscription_id == subscription.subscription_id;
-        tree.subscribers.insert(&filter.filter, session, old);
-        is_same
+        self.tree_mut().change(session, &filter.filter, is_same) == Some(true)
     }
 
     /// Removes subscriptions of a session. Returns each removed filter with its beginning.
@@ -386,8 +384,7 @@ impl Subscriptions {
         if receivers.is_empty() {
             return None;
         }
-        let after_frame = self.dispatching();
-        self.put_live(&receivers, &[(Source::Live { after_frame }, make())])
+        self.put_live(&receivers, &[(self.live(), make())])
     }
 
     /// Delivers a message once more at QoS 0. For a group it would be a second job.
@@ -395,11 +392,7 @@ impl Subscriptions {
         let is_group = |it: &Mailbox| shared::filter_of(&it.client_id).is_some();
         let wants = |_: &_, it: &Mailbox| (!is_group(it)).then_some(Interest::New);
         let receivers = self.receivers(&message.publish.topic, &message.client_id, None, wants);
-        let after_frame = self.dispatching();
-        self.put_live(
-            &receivers,
-            &[(Source::Live { after_frame }, message.into())],
-        );
+        self.put_live(&receivers, &[(self.live(), message.into())]);
     }
 
     /// Delivers unretained QoS 0 messages of one topic and sender with one lookup.
@@ -413,11 +406,14 @@ impl Subscriptions {
         if receivers.is_empty() {
             return None;
         }
-        let after_frame = self.dispatching();
-        let messages: Vec<_> = messages
-            .map(|it| (Source::Live { after_frame }, it))
-            .collect();
+        let source = self.live();
+        let messages: Vec<_> = messages.map(|it| (source, it)).collect();
         self.put_live(&receivers, &messages)
+    }
+
+    fn live(&self) -> Source {
+        let after_frame = self.dispatching();
+        Source::Live { after_frame }
     }
 
     fn put_live(

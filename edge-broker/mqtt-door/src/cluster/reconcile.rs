@@ -111,8 +111,7 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
             if !logged.is_away && !hub.clients.is_connected(client_id) {
                 // The connection ended when this gateway last stopped. Session expiry counts from
                 // now.
-                let client = String::from_utf8_lossy(client_id);
-                hub.site.note_client(&client, ClientChange::Left);
+                sessions.note(client_id, ClientChange::Left);
             }
             if view.claim.is_some() {
                 // The connection reads the retained messages once confirmed, so they must be
@@ -164,13 +163,12 @@ pub(super) async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
 /// Loads a session that the log assigns to this gateway while its client is not connected. A
 /// session that is not persistent is ended instead.
 async fn load_offline(hub: &Hub, client_id: &Bytes, logged: Logged) {
-    let client = String::from_utf8_lossy(client_id);
     if logged.expiry_s == 0 {
-        return hub.site.note_client(&client, ClientChange::Ended);
+        return hub.sessions.note(client_id, ClientChange::Ended);
     }
     reload(hub, client_id, Basis::Held(logged.epoch.since)).await;
     if !logged.is_away {
         lock(&hub.sessions.claims.abandoned).push(client_id.clone());
-        hub.site.note_client(&client, ClientChange::Left);
+        hub.sessions.note(client_id, ClientChange::Left);
     }
 }

@@ -12,7 +12,7 @@
 //! message as a single-record batch in the log's format.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use base::{lock, wall_ms};
@@ -54,7 +54,7 @@ pub(crate) struct Relay {
     router: Arc<Router>,
     subscriptions: Arc<Subscriptions>,
     early: EarlyValues,
-    forward: RwLock<Option<Arc<Forwarder>>>,
+    pub(crate) forwarder: OnceLock<Box<Forwarder>>,
     waiting: Mutex<Waiting>,
 }
 
@@ -111,30 +111,21 @@ impl Waiting {
 
 impl Relay {
     pub(crate) fn new(
-        site: Site,
-        monitor: Arc<Monitor>,
-        router: Arc<Router>,
-        subscriptions: Arc<Subscriptions>,
-        early: EarlyValues,
+        site: &Site,
+        monitor: &Arc<Monitor>,
+        router: &Arc<Router>,
+        subscriptions: &Arc<Subscriptions>,
+        early: &EarlyValues,
     ) -> Relay {
         Relay {
-            site,
-            monitor,
-            router,
-            subscriptions,
-            early,
-            forward: RwLock::default(),
+            site: site.clone(),
+            monitor: monitor.clone(),
+            router: router.clone(),
+            subscriptions: subscriptions.clone(),
+            early: early.clone(),
+            forwarder: OnceLock::new(),
             waiting: Mutex::default(),
         }
-    }
-
-    /// Sets the callback that sends messages to other gateways.
-    pub(crate) fn set_forwarder(
-        &self,
-        forward: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static,
-    ) {
-        let slot = self.forward.write();
-        *slot.unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(forward));
     }
 
     /// Relays a message to the other gateways, unless they get it from the log. `append` is the
@@ -147,8 +138,7 @@ impl Relay {
 
     /// Relays a message to the other gateways, even if it is retained or large.
     pub(crate) fn send(&self, publish: &Publish, client_id: &[u8], append: u64) {
-        let forward = self.forward.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(forward) = forward.clone() else {
+        let Some(forward) = self.forwarder.get() else {
             return;
         };
         let (members, own) = (self.site.members(), self.site.store_id());

@@ -84,12 +84,8 @@ pub(crate) struct SignalSlot {
 
 impl SignalSlot {
     fn notify(&self, signal: Signal) {
-        let waker = {
-            let (signalled, waker) = &mut *lock(&self.signal);
-            signalled.get_or_insert(signal);
-            waker.take()
-        };
-        waker.into_iter().for_each(Waker::wake);
+        lock(&self.signal).0.get_or_insert(signal);
+        self.notify_changed();
     }
 
     /// Wakes the connection, so that it checks for changes to its rights, settings or claim.
@@ -215,11 +211,6 @@ impl Clients {
         self.count_max.store(count_max, Ordering::Relaxed);
     }
 
-    /// Returns a new unique number.
-    pub(crate) fn next_id(&self) -> u64 {
-        self.next_id.fetch_add(1, Ordering::Relaxed)
-    }
-
     /// Registers a client, and signals any older connection with the same id to close.
     ///
     /// Waits until the older connection is done, so that its messages and its will come first. Only
@@ -235,10 +226,11 @@ impl Clients {
             let either = smol::future::or(registered.signal_slot.signalled(), older_ended.given());
             base::within(TAKE_OVER_WAIT, either).await;
         }
-        match self.begin(&registered) {
-            true => Ok(registered),
-            false => Err(NoSlot::Superseded),
+        let is_newest = self.change(&registered, |client| client.waits_for = None);
+        if !is_newest || self.is_stopping() {
+            return Err(NoSlot::Superseded);
         }
+        Ok(registered)
     }
 
     /// Waits for an older connection of the client whose last messages wait for its quota.
@@ -262,7 +254,8 @@ impl Clients {
         footprint: Footprint,
     ) -> Result<(Registered, Option<Arc<base::Signal>>), NoSlot> {
         let ended = Arc::<base::Signal>::default();
-        let (number, signal_slot) = (self.next_id(), Arc::<SignalSlot>::default());
+        let number = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let signal_slot = Arc::<SignalSlot>::default();
         let mut clients = lock(&self.connected);
         let held = self.admit(&clients, client_id, footprint.bytes);
         let held = held.map_err(NoSlot::Full)?;
@@ -340,23 +333,17 @@ impl Clients {
         }
     }
 
-    /// Ends the wait for the older connection. Returns false if a newer one has taken over
-    /// meanwhile, or if the gateway is stopping.
-    fn begin(&self, registered: &Registered) -> bool {
+    /// Changes the entry of a connection. Returns false if a newer one has taken over meanwhile.
+    fn change(&self, registered: &Registered, change: impl FnOnce(&mut Client)) -> bool {
         let mut clients = lock(&self.connected);
         let client = clients.get_mut(&registered.client_id);
         let client = client.filter(|client| client.number == registered.number);
-        let is_newest = client.map(|client| client.waits_for = None).is_some();
-        is_newest && !self.is_stopping()
+        client.map(change).is_some()
     }
 
     /// Sets the mailbox that receives the messages of an accepted client.
     pub(crate) fn welcome(&self, registered: &Registered, mailbox: &Arc<Mailbox>) {
-        let mut clients = lock(&self.connected);
-        let client = clients.get_mut(&registered.client_id);
-        if let Some(client) = client.filter(|client| client.number == registered.number) {
-            client.mailbox = Some(mailbox.clone());
-        }
+        self.change(registered, |client| client.mailbox = Some(mailbox.clone()));
     }
 
     /// Disconnects the client that holds the most memory, as a last resort under memory pressure.
@@ -382,10 +369,7 @@ impl Clients {
     /// Removes a client, unless another connection has taken over its id.
     fn unregister(&self, client_id: &Bytes, number: u64) {
         let mut clients = lock(&self.connected);
-        if clients
-            .get(client_id)
-            .is_some_and(|one| one.number == number)
-        {
+        if clients.get(client_id).map(|one| one.number) == Some(number) {
             clients.remove(client_id);
         }
     }
@@ -407,11 +391,9 @@ impl Clients {
     pub(crate) fn confirm(&self, client_id: &Bytes) {
         let clients = lock(&self.connected);
         if let Some(client) = clients.get(client_id).filter(|one| one.mailbox.is_some()) {
-            client
-                .signal_slot
-                .is_confirmed
-                .store(true, Ordering::Release);
-            client.signal_slot.notify_changed();
+            let slot = &client.signal_slot;
+            slot.is_confirmed.store(true, Ordering::Release);
+            slot.notify_changed();
         }
     }
 
@@ -427,18 +409,16 @@ impl Clients {
 
     /// Whether a client is connected and has its session.
     pub(crate) fn is_served(&self, client_id: &Bytes) -> bool {
-        let clients = lock(&self.connected);
-        clients
-            .get(client_id)
-            .is_some_and(|one| one.mailbox.is_some())
+        self.has_session(client_id) == Some(true)
     }
 
     /// Whether a client has sent its CONNECT and waits for its session.
     pub(crate) fn is_connecting(&self, client_id: &Bytes) -> bool {
-        let clients = lock(&self.connected);
-        clients
-            .get(client_id)
-            .is_some_and(|one| one.mailbox.is_none())
+        self.has_session(client_id) == Some(false)
+    }
+
+    fn has_session(&self, client_id: &Bytes) -> Option<bool> {
+        Some(lock(&self.connected).get(client_id)?.mailbox.is_some())
     }
 
     /// The number of connected clients.
@@ -452,10 +432,9 @@ impl Clients {
 
     /// Tells every connection that rights or settings have changed.
     pub(crate) fn notify_changed(&self) {
-        let clients = lock(&self.connected);
-        clients
-            .values()
-            .for_each(|client| client.signal_slot.notify_changed());
+        for client in lock(&self.connected).values() {
+            client.signal_slot.notify_changed();
+        }
     }
 
     /// Tells every connection to end.

@@ -9,9 +9,10 @@ use std::sync::atomic::Ordering;
 use base::lock;
 use bytes::Bytes;
 use edge_site::state::{Acknowledged, ClientChange, ClientSession};
-use edge_site::{AppendRequest, Change, Refused, Ticket};
+use edge_site::{AppendRequest, Change, Refused};
 use smol::channel::bounded;
 
+use super::shared_subscription::set_free;
 use super::{Basis, Logged, SessionEntry, SessionStore, Taken, View, string};
 use crate::codec::packet::Will;
 use crate::position::mark::Recorded;
@@ -125,29 +126,10 @@ impl SessionStore {
         &self,
         client_changes: Vec<(String, Vec<ClientChange>)>,
     ) -> Result<(), Refused> {
-        self.propose(client_changes, true).await?.await.map(drop)
-    }
-
-    /// Like `commit_changes`, but does not wait for the commit. Unlike `note_client`, it stays
-    /// ordered after earlier requests.
-    pub(super) async fn submit_changes(
-        &self,
-        client: String,
-        changes: Vec<ClientChange>,
-    ) -> Result<(), Refused> {
-        let client_changes = vec![(client, changes)];
-        self.propose(client_changes, false).await.map(drop)
-    }
-
-    async fn propose(
-        &self,
-        client_changes: Vec<(String, Vec<ClientChange>)>,
-        in_log: bool,
-    ) -> Result<Ticket, Refused> {
         let in_order = |(client, all): (String, _)| Change::client_in_order(&client, all);
         let mut request = AppendRequest::changes(client_changes.into_iter().map(in_order));
-        request.in_log = in_log;
-        self.site.append(request).await
+        request.in_log = true;
+        self.site.append(request).await?.await.map(drop)
     }
 
     /// The frame in which a client's session was last claimed or adopted, and its time here.
@@ -306,13 +288,7 @@ impl SessionStore {
 fn adoption(from: u64, position: u64, expiry_s: u32, is_group: bool) -> Vec<ClientChange> {
     let adopted = ClientChange::Adopted { from };
     match is_group {
-        true if from != 0 => vec![
-            adopted,
-            ClientChange::HandedOver {
-                to: 0,
-                place: position,
-            },
-        ],
+        true if from != 0 => vec![adopted, set_free(position)],
         _ if expiry_s == 0 || is_group => vec![adopted, ClientChange::Ended],
         _ => vec![adopted],
     }

@@ -105,21 +105,16 @@ impl SessionStore {
             let subscriptions = mailbox.metrics.subscriptions.get() as usize;
             (SessionState::Connected, subscriptions)
         };
-        let filter = filter_of(&found.client_id);
         let group = self.group_named(&found.client_id);
-        let (state, subscriptions) = match filter {
-            Some(_) => {
-                let (sessions, connected) = group.as_ref().map_or((0, 0), |group| group.counts());
-                (
-                    SessionState::Group {
-                        sessions,
-                        connected,
-                    },
-                    1,
-                )
-            }
-            None => found.away.unwrap_or_else(connected),
-        };
+        let (mut state, mut subscriptions) = found.away.unwrap_or_else(connected);
+        if filter_of(&found.client_id).is_some() {
+            let (sessions, connected) = group.as_ref().map_or((0, 0), |group| group.counts());
+            state = SessionState::Group {
+                sessions,
+                connected,
+            };
+            subscriptions = 1;
+        }
         SessionInfo {
             client_id: found.name().into_owned(),
             state,

@@ -29,8 +29,7 @@ impl SessionStore {
     /// Records `who` as the owner of a persistent session. If that binds the session to a new user
     /// (`binds`), this waits for the owner to be stored before the client is accepted.
     pub(crate) async fn note_owner(&self, client_id: &Bytes, who: &Identity, binds: bool) {
-        let owner = ClientChange::Owner(who.as_str().to_owned());
-        self.site.note_client(&string(client_id), owner);
+        self.note(client_id, ClientChange::Owner(who.as_str().to_owned()));
         if binds && who.user().is_some() {
             // After a timeout, the change is still stored once the log accepts writes again.
             let _ = base::within(END_TIMEOUT, self.commit_changes(Vec::new())).await;

@@ -20,6 +20,7 @@ use edge_site::state::{
 };
 use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, TopicTable};
 
+use super::shared_subscription::set_free;
 use super::{Basis, Fetched, SessionEntry, SessionStore};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::position::backlog::{Backlog, spans_max_among};
@@ -85,7 +86,9 @@ impl SessionStore {
         match session.expiry_s {
             _ if is_known => debug_assert!(shared::is_group(&client)),
             _ if own_id != 0 && shared::is_group(&client) => {
-                self.free_group(&client, session.place.unwrap_or(mark));
+                // This gateway has served the group before its restart.
+                let free = set_free(session.place.unwrap_or(mark));
+                self.site.note_client(&client, free);
             }
             // This session depended on connections, which ended when the gateway stopped.
             expiry_s if expiry_s == 0 || shared::is_group(&client) => {
@@ -192,9 +195,7 @@ impl SessionStore {
         for (filter, subscribed) in &persistent.subscriptions {
             let one = subscription(filter, subscribed);
             let since = subscribed.since;
-            let retained_at = subscribed
-                .wants_retained
-                .map(|retained_at| retained_at.frame);
+            let retained_at = subscribed.wants_retained.map(|it| it.frame);
             self.add_subscription(&mailbox, &mut session, one, since, retained_at);
         }
         let known_position = self.continue_cursor(&mailbox, persistent);
@@ -266,14 +267,11 @@ impl SessionStore {
     /// Like `scan_recent_backlogs`, but for sessions that were further behind.
     pub(crate) async fn scan_older_backlogs(&self, committed: u64) {
         let behind = self.sessions(|one| one.position.own().is_some());
-        if let Some(first) = self.first_position() {
+        let own = |one: &SessionEntry| one.position.own();
+        let first = lock(&self.known).values().filter_map(own).min();
+        if let Some(first) = first {
             self.scan_backlogs(behind, first, committed).await;
         }
-    }
-
-    fn first_position(&self) -> Option<u64> {
-        let known = lock(&self.known);
-        known.values().filter_map(|one| one.position.own()).min()
     }
 
     fn sessions(&self, wanted: impl Fn(&SessionEntry) -> bool) -> HashSet<u64> {
@@ -344,11 +342,8 @@ fn acknowledged_from(persistent: &ClientSession, frame: u64) -> Option<&Acknowle
 
 /// Restores the unfinished QoS 2 exchanges in both directions.
 fn restore_qos_2(session: &mut Session, persistent: &ClientSession) {
-    session.marks = (persistent
-        .unreleased
-        .iter()
-        .map(|pkid| (*pkid, Mark::Stored)))
-    .collect();
+    let unreleased = persistent.unreleased.iter();
+    session.marks = unreleased.map(|pkid| (*pkid, Mark::Stored)).collect();
     let delivered = persistent.delivered.iter();
     let unfinished = persistent.unfinished.iter();
     let outbox = &mut session.outbox;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use base::lock;
 use bytes::Bytes;
 use edge_site::state::{ClientChange, ClientSession};
-use edge_site::{LossCause, Refused};
+use edge_site::{AppendRequest, Change, LossCause, Refused};
 
 pub(super) use self::idle::LastLeaves;
 use self::stored::StoredGroup;
@@ -56,10 +56,8 @@ fn subscription(filter: &Bytes) -> Subscription {
 impl SessionStore {
     /// Returns the group of a shared filter that a client subscribes to, creating it if necessary.
     pub(crate) fn group(&self, filter: &Bytes) -> Arc<Group> {
-        let (frame, proposal) = (
-            self.site.committed_index(),
-            self.subscriptions.last_spooled(),
-        );
+        let frame = self.site.committed_index();
+        let proposal = self.subscriptions.last_spooled();
         self.group_from(filter, GroupStart::new(frame, proposal, Instant::now()))
     }
 
@@ -86,7 +84,6 @@ impl SessionStore {
         start: GroupStart,
         position: Option<u64>,
     ) -> Arc<Group> {
-        let client_id = client_id(filter);
         let group = self.new_group(filter, start);
         self.continue_cursor(&group.mailbox, &ClientSession::default());
         lock(&self.groups).insert(filter.clone(), group.clone());
@@ -95,8 +92,7 @@ impl SessionStore {
         }
         self.serve(&group, (start.after, 0), Recorded::from_stored(position));
         // This session stores only the group's position. Its filter is derived from its members.
-        let set_expiry = ClientChange::Kept(u32::MAX);
-        self.site.note_client(&string(&client_id), set_expiry);
+        self.note(&group.mailbox.client_id, ClientChange::Kept(u32::MAX));
         group
     }
 
@@ -212,14 +208,12 @@ impl SessionStore {
         if ![0, self.site.store_id()].contains(&stored.gateway) {
             return None;
         }
-        let name = string(&group.mailbox.client_id);
         let claim = claim_unless_claimed(stored.seen);
-        self.submit_changes(name, claim).await.ok()?;
+        self.submit_changes(group, claim).await.ok()?;
         Some(Some(stored.checkpoint))
     }
 
     async fn claim_in_log(&self, group: &Group) -> Option<Option<Checkpoint>> {
-        let name = string(&group.mailbox.client_id);
         // This gateway may have just released the group, so wait until the log reflects that.
         self.commit_changes(Vec::new()).await.ok()?;
         self.await_start(group).await;
@@ -239,10 +233,17 @@ impl SessionStore {
                 },
                 Some(_) => return None,
             };
-            self.commit_changes(vec![(name.clone(), vec![claim])])
-                .await
-                .ok()?;
+            let name = string(&group.mailbox.client_id);
+            self.commit_changes(vec![(name, vec![claim])]).await.ok()?;
         }
+    }
+
+    /// Like `commit_changes`, but does not wait for the commit. Unlike `note`, it stays ordered
+    /// after earlier requests.
+    async fn submit_changes(&self, group: &Group, all: Vec<ClientChange>) -> Result<(), Refused> {
+        let change = Change::client_in_order(&string(&group.mailbox.client_id), all);
+        let request = AppendRequest::changes([change]);
+        self.site.append(request).await.map(drop)
     }
 
     /// Whether a group is idle, or belongs to a gateway that cannot serve it.
@@ -259,16 +260,6 @@ impl SessionStore {
             .await
     }
 
-    /// Releases a group that this gateway served before its restart. The first gateway with a
-    /// connected member takes it over.
-    pub(super) fn free_group(&self, client: &str, position: u64) {
-        let free = ClientChange::HandedOver {
-            to: 0,
-            place: position,
-        };
-        self.site.note_client(client, free);
-    }
-
     /// Releases a group whose distribution has ended here, so that another gateway may continue.
     pub(crate) async fn release_group(&self, group: &Group) {
         if !self.site.is_founded() {
@@ -281,8 +272,7 @@ impl SessionStore {
             true => self.stop_serving(group),
             false => *lock(&group.watched) = Some(checkpoint),
         }
-        let name = string(&group.mailbox.client_id);
-        if let Err(error) = self.submit_changes(name, free).await {
+        if let Err(error) = self.submit_changes(group, free).await {
             log::debug!("a group is given back when its gateway starts: {error}");
         }
     }
@@ -328,10 +318,14 @@ impl SessionStore {
             lock(&self.groups).remove(filter);
             self.discard_group(&group, cause.unwrap_or(LossCause::Unsubscribed));
             lock(&self.known).remove(&group.mailbox.client_id);
-            let name = string(&group.mailbox.client_id);
-            self.site.note_client(&name, ClientChange::Ended);
+            self.note(&group.mailbox.client_id, ClientChange::Ended);
         }
     }
+}
+
+/// The change that leaves a group without a gateway. The first with a connected member takes it.
+pub(super) fn set_free(place: u64) -> ClientChange {
+    ClientChange::HandedOver { to: 0, place }
 }
 
 /// The changes that claim a group, unless another gateway has done so after the frame `seen`.

@@ -80,19 +80,19 @@ struct Logged {
 
 impl Wills {
     pub(crate) fn new(
-        site: Site,
-        monitor: Arc<Monitor>,
-        claims: Arc<Claims>,
-        retained: Arc<Retained>,
+        site: &Site,
+        monitor: &Arc<Monitor>,
+        claims: &Arc<Claims>,
+        retained: &Arc<Retained>,
     ) -> Wills {
-        let judge = Arc::new(Judge::new(&site, monitor.clone(), &retained));
+        let judge = Arc::new(Judge::new(site, monitor.clone(), retained));
         site.set_condition_judge(judge.clone());
         Wills {
             judge,
-            site,
-            monitor,
-            claims,
-            retained,
+            site: site.clone(),
+            monitor: monitor.clone(),
+            claims: claims.clone(),
+            retained: retained.clone(),
             started_ms: wall_ms(),
             is_started: AtomicBool::new(false),
             stored: Mutex::default(),
@@ -102,11 +102,9 @@ impl Wills {
 
     /// Stores or clears a client's will. Waits for space in the queue, but not for the disk.
     pub(crate) async fn keep(&self, client_id: &Bytes, will: Option<&Will>) {
-        let was_stored = match will {
-            Some(_) => lock(&self.stored).insert(client_id.clone(), None).is_some(),
-            None => lock(&self.stored).remove(client_id).is_some(),
-        };
-        if !was_stored && will.is_none() {
+        if will.is_some() {
+            self.note_added(client_id);
+        } else if lock(&self.stored).remove(client_id).is_none() {
             return;
         }
         if let Err(error) = self.store(client_id, will).await

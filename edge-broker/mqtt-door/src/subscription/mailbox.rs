@@ -36,7 +36,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
-use edge_site::{Gauge, LogPosition};
+use edge_site::{Gauge, Held, LogPosition};
 
 use self::backpressure::Backpressure;
 pub(crate) use self::backpressure::PauseEnd;
@@ -45,7 +45,7 @@ use self::metrics::ClientMetrics;
 use self::rare::Rare;
 pub(crate) use self::spooled::{InFlight, Spooled};
 use crate::codec::packet::QoS;
-use crate::message::{Delivery, Message};
+use crate::message::Delivery;
 use crate::payloads::{Payloads, Shortage};
 use crate::position::backlog::{
     AMPLE_BYTES, Backlog, BacklogLimits, SPANS_AMPLE, SPANS_MAX, SPANS_MIN,
@@ -125,8 +125,8 @@ pub(crate) struct Contents {
     /// The session's position in the spool. `None` until the spool has a message for it.
     spool: Option<Box<Spooled>>,
     rare: Option<Box<Rare>>,
-    /// The memory of the backlog and the two parts above, as charged to `all_bytes`.
-    backlog_bytes: usize,
+    /// The charge for the backlog and the two parts above.
+    backlog_held: Held,
     /// The bytes of queued live QoS 0 messages, excluding large ones.
     qos_0_bytes: usize,
     /// The bytes of queued QoS 0 messages from the log.
@@ -138,12 +138,10 @@ pub(crate) struct Contents {
     large_bytes: usize,
     /// The part of the four sizes above that is large payloads, which `Payloads` charges.
     shared_bytes: usize,
-    /// The rest of the four sizes, as last charged to `all_bytes`. The charge is updated in
-    /// batches.
-    counted_bytes: usize,
+    /// The charge for the rest of the four sizes, which is updated in batches.
+    queue_held: Held,
     /// `None` until the mailbox first makes publishers pause.
     backpressure: Option<Box<Backpressure>>,
-    all_bytes: Arc<Gauge>,
     waker: Option<Waker>,
 }
 
@@ -186,15 +184,14 @@ impl Mailbox {
             log: LogCursor::new(),
             spool: None,
             rare: None,
-            backlog_bytes: 0,
+            backlog_held: Held::of(&all_bytes),
             qos_0_bytes: 0,
             logged_qos_0_bytes: 0,
             qos_1_bytes: 0,
             large_bytes: 0,
             shared_bytes: 0,
-            counted_bytes: 0,
+            queue_held: Held::of(&all_bytes),
             backpressure: None,
-            all_bytes: all_bytes.clone(),
             waker: None,
         };
         Mailbox {
@@ -273,14 +270,11 @@ impl Mailbox {
                     (self.payloads).claim(self.id, &mut delivery, Shortage::Accept);
                 }
             }
-            match guaranteed_capacity > 0 || source == Source::Group {
-                true => contents.add(after_frame, delivery),
-                false => self.push_if_fits(
-                    &mut contents,
-                    (source, after_frame),
-                    delivery,
-                    &mut outcome.shed,
-                ),
+            if guaranteed_capacity > 0 || source == Source::Group {
+                contents.add(after_frame, delivery);
+            } else {
+                let shed = &mut outcome.shed;
+                self.push_if_fits(&mut contents, (source, after_frame), delivery, shed);
             }
         }
         if contents.queue.len() <= contents.queue.capacity() / 4 {
@@ -289,13 +283,9 @@ impl Mailbox {
         contents.count_queue();
         outcome.is_crowded = contents.is_crowded() && !was_crowded;
         outcome.is_backed_up = contents.live_bytes() > CROWDED_BYTES;
-        let waker = if should_wake {
-            contents.waker.take()
-        } else {
-            None
-        };
-        drop(contents);
-        wake(waker);
+        if should_wake {
+            wake(contents);
+        }
         outcome
     }
 
@@ -381,8 +371,7 @@ impl Mailbox {
     /// Tells the owner to ask for the subscriptions whose retained values may be outdated.
     pub(super) fn note_stale_retained(&self) {
         self.has_stale_retained.store(true, Ordering::Release);
-        let waker = self.lock().waker.take();
-        wake(waker);
+        wake(self.lock());
     }
 
     /// Whether `note_stale_retained` was called since the last time.
@@ -593,26 +582,19 @@ impl Drop for Mailbox {
     }
 }
 
-impl Drop for Contents {
-    fn drop(&mut self) {
-        let charged_bytes = self.counted_bytes + self.backlog_bytes;
-        self.all_bytes.sub(charged_bytes);
-    }
-}
-
 /// Whether a message crowds a mailbox by itself.
 fn is_large(delivery: &Delivery) -> bool {
     delivery.bytes() > CROWDED_BYTES
 }
 
 fn sender_and_topic(delivery: &Delivery) -> (&Bytes, &Bytes) {
-    let Message {
-        publish, client_id, ..
-    } = &*delivery.message;
-    (client_id, &publish.topic)
+    (&delivery.message.client_id, &delivery.message.publish.topic)
 }
 
-fn wake(waker: Option<Waker>) {
+/// Unlocks a mailbox, and wakes its owner.
+fn wake(mut contents: MutexGuard<'_, Contents>) {
+    let waker = contents.waker.take();
+    drop(contents);
     if let Some(waker) = waker {
         waker.wake();
     }
@@ -657,20 +639,12 @@ impl Contents {
         let spool = self.spool.as_deref().map_or(0, Spooled::held_bytes);
         let rare = self.rare.as_deref().map_or(0, Rare::held_bytes);
         let bytes = self.log.backlog().held_bytes() + spool + rare;
-        self.all_bytes.add(bytes);
-        let before = std::mem::replace(&mut self.backlog_bytes, bytes);
-        self.all_bytes.sub(before);
+        self.backlog_held.set(bytes);
     }
 
     /// Updates the queue's charge against the memory budget.
     pub(crate) fn count_queue(&mut self) {
-        let bytes = self.queued_bytes() - self.shared_bytes;
-        let before = std::mem::replace(&mut self.counted_bytes, bytes);
-        if bytes > before {
-            self.all_bytes.add(bytes - before);
-        } else if bytes < before {
-            self.all_bytes.sub(before - bytes);
-        }
+        self.queue_held.set(self.queued_bytes() - self.shared_bytes);
     }
 
     /// Removes the first message. Call `next_qos` first to check that it may be delivered.

@@ -25,7 +25,7 @@ pub(crate) struct StaleRetained {
 
 impl Tree {
     /// Applies `change` to a subscription, if it exists.
-    fn change<T>(
+    pub(super) fn change<T>(
         &mut self,
         session: u64,
         filter: &[u8],
@@ -69,10 +69,8 @@ impl Subscriptions {
         }
         let retained_at = subscription.wants_retained().then_some(retained_at);
         let recent = Recent::new(mailbox.id, Instant::now(), start, retained_at);
-        let key = (
-            mailbox.client_id.clone(),
-            subscription.filter.filter.clone(),
-        );
+        let filter = subscription.filter.filter.clone();
+        let key = (mailbox.client_id.clone(), filter);
         match subscription.is_new {
             true => tree.recent.handle_subscribed(key, recent),
             false => tree.recent.handle_resubscribed(key, recent),

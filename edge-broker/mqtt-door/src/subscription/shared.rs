@@ -418,22 +418,17 @@ impl Group {
     ) -> Arc<Lease> {
         members.last_lease += 1;
         let (number, session, position) = (members.last_lease, mailbox.id, delivery.position);
-        members.leased.insert(
-            number,
-            Leased {
-                session,
-                position,
-                is_in_backlog: false,
-            },
-        );
+        let leased = Leased {
+            session,
+            position,
+            is_in_backlog: false,
+        };
+        members.leased.insert(number, leased);
         let pkid = position.and_then(|at| members.acknowledged.packet_id(at, session));
         let attempt = Arc::new(Attempt::new(position.map(|at| at.frame), pkid));
         let group: Weak<Group> = Arc::downgrade(self);
-        let (outcome, router, member_id) = (
-            attempt.clone(),
-            self.router.clone(),
-            mailbox.client_id.clone(),
-        );
+        let (outcome, router) = (attempt.clone(), self.router.clone());
+        let member_id = mailbox.client_id.clone();
         let mut lease = Lease::new(delivery.lease.is_some(), move |is_done| {
             if let Some(reason) = outcome.rejection() {
                 router.count_rejected(&delivery.message, &member_id, reason);
@@ -494,14 +489,9 @@ impl Members {
         let Some(leased) = self.leased.remove(&number) else {
             return;
         };
-        let Leased {
-            session, position, ..
-        } = leased;
-        if let Some(member) = self
-            .connected
-            .iter_mut()
-            .find(|one| one.mailbox.id == session)
-        {
+        let (session, position) = (leased.session, leased.position);
+        let mut connected = self.connected.iter_mut();
+        if let Some(member) = connected.find(|one| one.mailbox.id == session) {
             member.leased = member.leased.saturating_sub(1);
         }
         match (position, &returned, pkid) {

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use edge_site::Site;
 
-use super::Subscriptions;
 use super::mailbox::Mailbox;
+use super::{Subscriber, Subscriptions};
 use crate::codec::packet::QoS;
 use crate::message::string;
 use crate::protocol::Subscription;
@@ -54,11 +54,8 @@ impl Subscriptions {
     pub(crate) async fn start_stored(&self, site: &Site, retained: &Retained, frame: u64) {
         let mut pending = Vec::new();
         for (key, it) in &self.tree().starting {
-            pending.push((
-                key.clone(),
-                string(&it.mailbox.client_id),
-                it.is_acknowledged,
-            ));
+            let client = string(&it.mailbox.client_id);
+            pending.push((key.clone(), client, it.is_acknowledged));
         }
         if pending.is_empty() {
             return;
@@ -83,10 +80,7 @@ impl Subscriptions {
                 if live.is_some() {
                     starting.mailbox.toggle_filter(&key.1, 0);
                 }
-                let mut start = live.map_or_else(
-                    || retained.now_with_proposal(),
-                    |it| (it.since, it.since_proposal),
-                );
+                let mut start = live.map_or_else(|| retained.now_with_proposal(), |it| it.start());
                 start.0.frame = start.0.frame.min(since);
                 let (mailbox, subscription) = (&starting.mailbox, &starting.subscription);
                 self.insert(&mut tree, mailbox, subscription, start, generation);
@@ -101,19 +95,12 @@ impl Subscriptions {
     /// Returns the start of a subscription, if that may be earlier than its SUBACK.
     pub(crate) fn start_of(&self, session: u64, subscription: &Subscription) -> Option<Moment> {
         let mut tree = needs_exact_start(subscription).then(|| self.tree_mut())?;
-        let filter = &subscription.filter.filter;
-        let subscriber = tree.subscribers.remove(filter, session)?;
-        let since = subscriber.since;
-        tree.subscribers.insert(filter, session, subscriber);
-        Some(since)
+        tree.change(session, &subscription.filter.filter, |it| it.since)
     }
 
     /// A session's subscription to a filter.
     pub(crate) fn get(&self, session: u64, filter: &Bytes) -> Option<Subscription> {
-        let mut tree = self.tree_mut();
-        let subscriber = tree.subscribers.remove(filter, session)?;
-        let subscription = subscriber.subscription(filter.clone());
-        tree.subscribers.insert(filter, session, subscriber);
-        Some(subscription)
+        let describe = |it: &mut Subscriber| it.subscription(filter.clone());
+        self.tree_mut().change(session, filter, describe)
     }
 }

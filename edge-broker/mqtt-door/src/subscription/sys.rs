@@ -130,14 +130,11 @@ impl SysState {
     fn rebuild_messages(&mut self, now_ms: u64, stats: &BrokerStats) {
         self.published = (now_ms, *stats);
         self.most_connected = self.most_connected.max(stats.connected);
-        let all = self
-            .figures(now_ms, stats)
-            .into_iter()
-            .chain(self.averages());
-        self.messages = all.map(|(name, value)| message(&name, value)).collect();
+        self.messages = self.figures(now_ms, stats);
+        self.messages.extend(self.averages());
     }
 
-    fn figures(&self, now_ms: u64, stats: &BrokerStats) -> Vec<(String, String)> {
+    fn figures(&self, now_ms: u64, stats: &BrokerStats) -> Vec<Arc<Message>> {
         let version = concat!("edge-broker ", env!("CARGO_PKG_VERSION"));
         let figures = [
             ("clients/connected", stats.connected),
@@ -155,16 +152,13 @@ impl SysState {
             ("retained messages/count", stats.retained),
             ("subscriptions/count", stats.subscriptions),
         ];
-        let texts = [
-            ("version", version.to_owned()),
-            ("uptime", format!("{} seconds", now_ms / 1000)),
-        ];
-        let figures = figures.map(|(name, value)| (name, value.to_string()));
-        let all = texts.into_iter().chain(figures);
-        all.map(|(name, value)| (name.to_owned(), value)).collect()
+        let uptime = format!("{} seconds", now_ms / 1000);
+        let mut all = vec![message("version", version), message("uptime", &uptime)];
+        all.extend(figures.map(|(name, value)| message(name, &value.to_string())));
+        all
     }
 
-    fn averages(&self) -> Vec<(String, String)> {
+    fn averages(&self) -> Vec<Arc<Message>> {
         let mut all = Vec::new();
         for (load, (span, _)) in self.loads.iter().zip(MINUTES) {
             let named = [
@@ -175,18 +169,19 @@ impl SysState {
                 ("connections", load.connections),
             ];
             for (name, value) in named {
-                all.push((format!("load/{name}/{span}"), format!("{value:.2}")));
+                let name = format!("load/{name}/{span}");
+                all.push(message(&name, &format!("{value:.2}")));
             }
         }
         all
     }
 }
 
-fn message(name: &str, value: String) -> Arc<Message> {
+fn message(name: &str, value: &str) -> Arc<Message> {
     Arc::new(Message {
         publish: Publish {
             topic: format!("$SYS/broker/{name}").into(),
-            payload: value.into(),
+            payload: value.to_owned().into(),
             retain: true,
             ..Publish::default()
         },

@@ -65,21 +65,16 @@ pub(crate) struct Found {
 impl Clients {
     /// Records that the connection of a client begins.
     pub(crate) fn introduce(&self, registered: &Registered, details: ConnectionDetails) {
-        let mut clients = lock(&self.connected);
-        let client = clients.get_mut(&registered.client_id);
-        if let Some(client) = client.filter(|client| client.number == registered.number) {
-            client.details = Some(details);
-        }
+        self.change(registered, |client| client.details = Some(details));
     }
 
     /// Follows a change of `allow_anonymous` at the listener of a client.
     pub(crate) fn set_guest(&self, registered: &Registered, is_guest: bool) {
-        let mut clients = lock(&self.connected);
-        let client = clients.get_mut(&registered.client_id);
-        let client = client.filter(|client| client.number == registered.number);
-        if let Some(details) = client.and_then(|client| client.details.as_mut()) {
-            details.is_guest = is_guest;
-        }
+        self.change(registered, |client| {
+            if let Some(details) = &mut client.details {
+                details.is_guest = is_guest;
+            }
+        });
     }
 
     /// Whether this user has a connection with this client id.

@@ -110,15 +110,12 @@ impl SessionStore {
         if !is_outdated || !self.has_leader() {
             return *lock(&group.watched) = Some(stored.checkpoint.clone());
         }
-        let checkpoint = group.checkpoint(
-            self.resume_frame(&group.mailbox)
-                .max(stored.checkpoint.frame),
-        );
+        let frame = self.resume_frame(&group.mailbox);
+        let checkpoint = group.checkpoint(frame.max(stored.checkpoint.frame));
         let changes = stored.replace(Some(&checkpoint));
         *lock(&group.watched) = Some(checkpoint);
         // After a failure the next check tries again.
-        let name = string(&group.mailbox.client_id);
-        let _ = self.submit_changes(name, changes).await;
+        let _ = self.submit_changes(group, changes).await;
     }
 
     pub(super) fn stop_watching(&self, group: &Group) {
@@ -130,14 +127,10 @@ impl SessionStore {
     /// Notes that the last session at this gateway has left a group.
     pub(super) fn note_last_leave(&self, group: &Group, cause: LossCause) {
         let is_watched = lock(&group.watched).is_some();
-        let first = if is_watched {
-            self.resume_frame(&group.mailbox)
-        } else {
-            0
-        };
+        let first = is_watched.then(|| self.resume_frame(&group.mailbox));
         let leave = LastLeave {
             cause,
-            frames: (first, self.site.committed_index()),
+            frames: (first.unwrap_or(0), self.site.committed_index()),
             checks: 0,
             is_flushed: false,
         };

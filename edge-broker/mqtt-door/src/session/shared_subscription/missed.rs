@@ -77,8 +77,7 @@ impl SessionStore {
         let checkpoint = Checkpoint::new(group.start().after + 1, std::iter::empty());
         let mut changes = super::claim_unless_claimed(seen);
         changes.extend(stored::release(self.site.store_id(), &checkpoint));
-        let name = string(&group.mailbox.client_id);
-        if let Err(error) = self.submit_changes(name, changes).await {
+        if let Err(error) = self.submit_changes(group, changes).await {
             log::debug!("a group is stored when one of its workers returns: {error}");
         }
     }

@@ -120,10 +120,6 @@ pub(super) fn release(from: u64, checkpoint: &Checkpoint) -> Vec<ClientChange> {
         let positions = checkpoint.positions.iter();
         changes.extend(positions.map(|at| ClientChange::Delivered(*at, 0)));
     }
-    let position = checkpoint.frame;
-    changes.push(ClientChange::HandedOver {
-        to: 0,
-        place: position,
-    });
+    changes.push(super::set_free(checkpoint.frame));
     changes
 }

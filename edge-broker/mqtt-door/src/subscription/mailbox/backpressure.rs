@@ -66,11 +66,8 @@ impl Backpressure {
     /// Starts or joins a pause when the mailbox is backed up. Returns `None` if publishers should
     /// not wait for this subscriber now.
     fn pause(&mut self, now: Instant) -> Option<PauseEnd> {
-        if self
-            .pause
-            .take_if(|pause| now >= pause.since + PAUSE_MAX)
-            .is_some()
-        {
+        let is_over = |pause: &mut Pause| now >= pause.since + PAUSE_MAX;
+        if self.pause.take_if(is_over).is_some() {
             self.is_stalled = true;
             self.debt_until = now + STALL_DEBT;
         }
@@ -125,21 +122,17 @@ impl Contents {
     /// Returns the capacity for large live messages, in bytes. A stalled subscriber gets little,
     /// because old pictures would only delay its newer messages.
     pub(super) fn large_bytes_max(&self) -> usize {
-        match self.backpressure.as_ref().is_some_and(|one| one.is_stalled) {
-            true => QUEUE_BYTES_MAX,
-            false => LARGE_BYTES_MAX,
+        match &self.backpressure {
+            Some(one) if one.is_stalled => QUEUE_BYTES_MAX,
+            _ => LARGE_BYTES_MAX,
         }
     }
 
     /// Returns the capacity for small live messages, in bytes.
     pub(super) fn live_bytes_max(&self) -> usize {
-        match self
-            .backpressure
-            .as_ref()
-            .is_some_and(|one| one.pause.is_some())
-        {
-            true => PAUSED_BYTES_MAX,
-            false => QUEUE_BYTES_MAX,
+        match &self.backpressure {
+            Some(one) if one.pause.is_some() => PAUSED_BYTES_MAX,
+            _ => QUEUE_BYTES_MAX,
         }
     }
 }

@@ -46,9 +46,7 @@ impl Mailbox {
         if let Some(resent) = &stored.resent {
             contents.note_resent_from(*resent.frames.start());
         }
-        let waker = contents.waker.take();
-        drop(contents);
-        wake(waker);
+        wake(contents);
     }
 }
 

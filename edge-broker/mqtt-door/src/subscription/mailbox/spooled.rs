@@ -168,9 +168,7 @@ impl Mailbox {
         let mut contents = self.lock();
         change(contents.spool.get_or_insert_default());
         contents.count_backlog();
-        let waker = contents.waker.take();
-        drop(contents);
-        wake(waker);
+        wake(contents);
     }
 }
 

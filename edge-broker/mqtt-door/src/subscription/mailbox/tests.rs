@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::codec::packet::{Publish, PublishProperties};
+use crate::message::Message;
 
 fn delivery(qos: QoS, topic: &'static str, payload_bytes: usize) -> Delivery {
     let publish = Publish {
