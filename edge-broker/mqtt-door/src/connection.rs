@@ -40,7 +40,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use base::wall_ms;
 use bytes::BytesMut;
@@ -336,10 +336,8 @@ impl<S: Transport> Connection<S> {
         // Packets that arrived before EOF are handled first, since one may be a DISCONNECT.
         let had_input = parsed || was_read;
         if self.eof && !had_input && !self.is_full() && !self.is_paced(now_ms) {
-            return Err(self
-                .takeover
-                .as_ref()
-                .map_or_else(lost, |it| it.close.clone()));
+            let takeover = self.takeover.as_ref();
+            return Err(takeover.map_or_else(lost, |it| it.close.clone()));
         }
         self.check_takeover(now_ms, self.is_socket_drained && !had_input)?;
         // Check timeouts only after a read found nothing, so that a stall of this task is not
@@ -780,12 +778,9 @@ pub(crate) async fn read_some<S: AsyncRead + Unpin>(
 ) -> io::Result<usize> {
     std::future::poll_fn(|cx| {
         with_scratch(|scratch| {
-            Pin::new(&mut *stream)
-                .poll_read(cx, scratch)
-                .map_ok(|count| {
-                    receive(received, &scratch[..count]);
-                    count
-                })
+            let count = ready!(Pin::new(&mut *stream).poll_read(cx, scratch))?;
+            receive(received, &scratch[..count]);
+            Poll::Ready(Ok(count))
         })
     })
     .await

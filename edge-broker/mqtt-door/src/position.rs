@@ -16,11 +16,23 @@ mod removals;
 pub(crate) mod spool_cursor;
 pub(crate) mod spooled_ranges;
 
-use edge_site::LogPosition;
+use edge_site::{LogPosition, TopicId, TopicPartition};
 
 /// The frame in the position of a retained message that a new subscription gets. No real frame has
 /// this index. Such a message is identified by its offset in `_retained` alone.
 pub(crate) const RETAINED_FRAME: u64 = 0;
+
+/// The position of the retained message at an offset of `_retained`, whose id is `topic`.
+pub(crate) fn retained_position(topic: TopicId, offset: i64) -> LogPosition {
+    LogPosition {
+        frame: RETAINED_FRAME,
+        partition: TopicPartition {
+            topic,
+            partition: 0,
+        },
+        offset,
+    }
+}
 
 /// Whether this is the position of a retained message that a new subscription gets.
 pub(crate) fn is_retained(position: LogPosition) -> bool {

@@ -34,12 +34,11 @@ pub(crate) use self::acks::Queued;
 use self::acks::{AckQueue, Answer};
 pub(crate) use self::connect::{CLIENT_ID_BYTES_MAX, Limits, Opened, admit};
 pub(crate) use self::disconnect::{Cause, Close};
-pub(crate) use self::outbound::TooLarge;
 use self::outbound::{Aliases, LargeTransmit};
 pub(crate) use self::pending_acks::PendingAck;
 pub(crate) use self::quota::MEMORY_BYTES_MAX;
 use self::quota::Quota;
-use self::refusals::Refusals;
+use self::refusals::{Refusal, Refusals};
 pub(crate) use self::session_state::{
     GROUP_QOS, GROUP_WINDOW, Mark, Receipt, RetainedRest, Sending, Session, Subscription,
     WantedRetained, text_bytes, will_bytes,
@@ -101,7 +100,6 @@ pub(crate) struct Protocol {
     /// the client resends them in order.
     withholds_acks: bool,
     aliases: Vec<Bytes>,
-    alias_bytes: usize,
     /// The topic aliases for messages to the client.
     aliases_out: Aliases,
     acks: AckQueue,
@@ -139,11 +137,6 @@ pub(crate) fn denied_by(access: Option<&door::accounts::Access>, topic: &[u8]) -
 pub(crate) const TOPIC_ALIAS_MAX: u16 = 10;
 
 impl Protocol {
-    /// Sets whether the client is connected from this machine.
-    pub(crate) fn set_local(&mut self, is_local: bool) {
-        self.session.is_local = is_local;
-    }
-
     pub(crate) fn version(&self) -> Version {
         self.version
     }
@@ -163,19 +156,18 @@ impl Protocol {
         &self.session
     }
 
-    /// Takes the session out of a closed connection, so that it can be stored or ended.
-    pub(crate) fn take_session(&mut self) -> Session {
-        std::mem::take(&mut self.session)
+    pub(crate) fn session_mut(&mut self) -> &mut Session {
+        &mut self.session
     }
 
     /// Memory for the topic aliases of both directions.
     pub(crate) fn alias_bytes(&self) -> usize {
-        self.alias_bytes + self.aliases_out.held_bytes()
+        self.aliases.iter().map(Bytes::len).sum::<usize>() + self.aliases_out.held_bytes()
     }
 
     /// Refusals since the last call.
-    pub(crate) fn take_refusals(&mut self) -> Refusals {
-        std::mem::take(&mut self.refusals)
+    pub(crate) fn take_refusals(&mut self) -> Vec<Refusal> {
+        std::mem::take(&mut self.refusals.0)
     }
 
     /// Whether acknowledgements report the message's position in the log.
@@ -198,7 +190,6 @@ impl Protocol {
     pub(crate) fn release_resources(&mut self) {
         self.session.unsubscribe_all();
         self.aliases = Vec::new();
-        self.alias_bytes = 0;
     }
 
     /// The transmit buffer. Bytes for the socket come from `unsent`, because a large payload
@@ -325,10 +316,7 @@ impl Protocol {
         }
         let alias_index = usize::from(alias) - 1;
         if publish.topic.is_empty() {
-            let aliased = self
-                .aliases
-                .get(alias_index)
-                .filter(|topic| !topic.is_empty());
+            let aliased = self.aliases.get(alias_index).filter(|it| !it.is_empty());
             let unknown = || Violation::protocol("topic alias is not set");
             publish.topic = aliased.ok_or_else(unknown)?.clone();
         } else {
@@ -336,10 +324,7 @@ impl Protocol {
                 self.aliases.resize(alias_index + 1, Bytes::new());
             }
             // Copy the topic, because a slice would keep the whole read buffer alive.
-            let topic = Bytes::copy_from_slice(&publish.topic);
-            self.alias_bytes += topic.len();
-            let before = std::mem::replace(&mut self.aliases[alias_index], topic);
-            self.alias_bytes -= before.len();
+            self.aliases[alias_index] = Bytes::copy_from_slice(&publish.topic);
         }
         if **properties == Default::default() {
             publish.properties = None;
@@ -398,11 +383,6 @@ impl Protocol {
         }
         let what = "its user is gone or locked, or has another password";
         Err(Close::gateway(Reason::NOT_AUTHORIZED, what).by(Limit::of(RIGHTS)))
-    }
-
-    /// Replaces the client's rights with those from its listener's new files.
-    pub(crate) fn set_access(&mut self, access: door::accounts::Access) {
-        self.session.set_access(access);
     }
 
     /// The limits of the connection.

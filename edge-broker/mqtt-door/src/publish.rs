@@ -14,6 +14,7 @@ mod rule;
 pub(crate) mod unstored;
 pub(crate) mod without_disk;
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,13 +48,13 @@ pub(crate) async fn send_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
     send_fenced_will(hub, will, client_id, unless_away).await;
 }
 
-/// Like `send_will`, but for a will that was deferred. Its session may be at another gateway by
-/// now.
-pub(crate) async fn send_deferred_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
-    send_fenced_will(hub, will, client_id, true).await;
-}
-
-async fn send_fenced_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes, unless_away: bool) {
+/// Like `send_will`, with the fence that [`Audience::OfWill`] describes.
+pub(crate) async fn send_fenced_will(
+    hub: &Arc<Hub>,
+    will: Will,
+    client_id: &Bytes,
+    unless_away: bool,
+) {
     let (accounts, id) = (&hub.accounts, String::from_utf8_lossy(client_id));
     let topic = &will.publish.topic;
     let owner = will.owner.as_ref();
@@ -151,14 +152,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
             TopicError::Refused(refused) => cause_of(refused),
             _ => LossCause::QueueLimit,
         };
-        count_lost(
-            hub,
-            &publish,
-            client_id,
-            audience,
-            cause,
-            &error.to_string(),
-        );
+        count_lost(hub, &publish, client_id, audience, cause, &error);
     }
 }
 
@@ -204,7 +198,7 @@ fn count_lost(
     client_id: &Bytes,
     audience: Audience,
     cause: LossCause,
-    what: &str,
+    what: &dyn Display,
 ) {
     if hub.monitor.should_log(client_id, "will") {
         let kind = match audience {
@@ -326,24 +320,21 @@ pub(crate) async fn submit(
     let mut appends = Vec::new();
     if publish.retain && !matches!(audience, Audience::Only(_)) {
         let retained_topic = hub.retained.create_topic().await?;
-        let record = hub.retained.record(&retained_topic, publish, client_id);
-        let record = record.of_will(audience.will_mark());
+        let mut record = hub.retained.record(&retained_topic, publish, client_id);
+        record.will_mark = audience.will_mark().or(record.will_mark);
         let needs_own_append = bytes + record.bytes() > FRAME_BYTES_MAX;
         let mut apart = needs_own_append.then(new_guard);
         let number = apart.as_mut().unwrap_or(&mut guard).number();
         hub.sequencer.begin_retained(publish, client_id, number);
         *is_indexed = true;
+        let partition = retained_topic.partition(0);
         if let Some(apart) = apart {
             let mut separate = AppendRequest::records(Vec::new(), level);
             separate.changes.clone_from(&request.changes);
-            separate
-                .items
-                .push(retained_topic.partition(0), now_ms, record.parts());
+            separate.items.push(partition, now_ms, record.parts());
             appends.push(append(hub, separate, apart).await?);
         } else {
-            request
-                .items
-                .push(retained_topic.partition(0), now_ms, record.parts());
+            request.items.push(partition, now_ms, record.parts());
         }
     }
     appends.push(append(hub, request, guard).await?);
@@ -362,8 +353,7 @@ async fn append(
     request: AppendRequest,
     mut guard: OrderGuard,
 ) -> Result<(Ticket, OrderGuard), TopicError> {
-    let ticket = hub.site.append(request).await;
-    let ticket = ticket.map_err(TopicError::Refused)?;
+    let ticket = hub.site.append(request).await?;
     guard.submitted(ticket.number());
     Ok((ticket, guard))
 }
@@ -399,7 +389,7 @@ impl Submitted {
         Ok(Published {
             topic: self.topic,
             partition: self.partition,
-            appended: outcome.map_err(TopicError::Refused)?,
+            appended: outcome?,
         })
     }
 }

@@ -42,10 +42,10 @@ use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::channel::{Receiver, Sender};
 
 use self::index::PresenceRecord;
-pub(crate) use self::index::RetainedIndex;
-pub(crate) use self::index::{Found, PageLimits, Source};
+pub(crate) use self::index::{Found, PageLimits, RetainedIndex, Source};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
+pub(crate) use self::lookup::message_in;
 pub(crate) use self::record::{BIRTH_MARK, RetainedRecord, level_of, refuse_together};
 use crate::codec::packet::QoS;
 use crate::message::expiry::Expiry;
@@ -54,8 +54,6 @@ use crate::metrics::Monitor;
 pub use crate::position::moment::Moment;
 use crate::separation::topic::births::Dead;
 use crate::spool::Spool;
-
-type Channel = (Sender<()>, Receiver<()>);
 
 /// The store of retained messages, shared by all connections.
 pub(crate) struct Retained {
@@ -75,10 +73,10 @@ pub(crate) struct Retained {
     has_stamps: AtomicBool,
     /// Whether frames have dates, which are more exact than stamps.
     has_dates: AtomicBool,
-    /// For each awaited frame, a channel that closes when the index reaches that frame.
-    awaited: Mutex<BTreeMap<u64, Channel>>,
+    /// The tasks that wait until the index reaches a frame.
+    awaited: Mutex<BTreeMap<u64, base::Broadcast>>,
     /// Signals when the index has presence records.
-    presence_wakeup: Channel,
+    presence_wakeup: (Sender<()>, Receiver<()>),
 }
 
 impl Retained {
@@ -165,7 +163,7 @@ impl Retained {
         drop(index);
         let mut awaited = lock(&self.awaited);
         while let Some(first) = awaited.first_entry().filter(|it| *it.key() <= reached) {
-            first.remove();
+            first.remove().notify();
         }
         found
     }
@@ -209,13 +207,9 @@ impl Retained {
                 return;
             }
             let mut awaited = lock(&self.awaited);
-            let channel = awaited.entry(moment.frame);
-            channel
-                .or_insert_with(|| smol::channel::bounded(1))
-                .1
-                .clone()
+            awaited.entry(moment.frame).or_default().next()
         };
-        let _ = reached.recv().await;
+        reached.await;
     }
 
     /// The current moment for a lookup. It lies before the frames that this gateway has missed, for
@@ -245,10 +239,8 @@ fn decode_records(batch: &RecordBatch, recency: Option<Recency>) -> Vec<Found> {
         let marks = || (record.headers()).filter_map(|it| it.1.filter(|_| it.0 == STAMP));
         let has_mark = |mark: &str| marks().any(|it| it == mark.as_bytes());
         let of_cleared = || has_mark(record::LIVE_MARK).then_some(QoS::AtMostOnce);
-        let (qos, mark) = (
-            message.as_ref().map(MqttRecord::qos),
-            record.header(PRESENCE),
-        );
+        let qos = message.as_ref().map(MqttRecord::qos);
+        let mark = record.header(PRESENCE);
         let client = message.as_ref().map(|message| message.client_id);
         let presence = client.zip(mark).map(|(client, mark)| PresenceRecord {
             client: Bytes::copy_from_slice(client),

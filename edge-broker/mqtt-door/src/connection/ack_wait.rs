@@ -63,23 +63,17 @@ impl<S: Transport> Connection<S> {
     /// known, so if its route needs an ack level above `disk`, it waits for the last record of its
     /// partition to reach that level.
     pub(super) fn handle_duplicate(&mut self, publish: &Publish) {
-        let (site, pkid) = (&self.hub.site, publish.pkid);
-        let target = self
-            .hub
-            .router
-            .target(&publish.topic, self.protocol.sender());
+        let (site, router, pkid) = (&self.hub.site, &self.hub.router, publish.pkid);
+        let target = router.target(&publish.topic, self.protocol.sender());
         let Some(target) = target.filter(|target| target.ack > AckLevel::Disk) else {
             return self.protocol.repeat_pubrec(pkid);
         };
         let mut goal = site.goal();
         goal.add(0, target.partition, target.ack);
-        let end = site
-            .marks(target.partition)
-            .unwrap_or_default()
-            .committed_end;
+        let marks = site.marks(target.partition).unwrap_or_default();
         let ticket = Ticket::spent(Ok(Appended {
             level: AckLevel::Disk,
-            offsets: vec![end - 1],
+            offsets: vec![marks.committed_end - 1],
             refused: Vec::new(),
         }));
         let append = self.protocol.open_append();
@@ -97,12 +91,9 @@ impl<S: Transport> Connection<S> {
     /// The memory of the acknowledgements and appends that are held up while `ack_wait` is not
     /// empty.
     pub(super) fn ack_wait_bytes(&self) -> usize {
-        match self.ack_wait.is_empty() {
-            true => 0,
-            false => {
-                let protocol = &self.protocol;
-                (protocol.in_line() + protocol.appends_in_flight()) * WAITING_BYTES
-            }
+        if self.ack_wait.is_empty() {
+            return 0;
         }
+        (self.protocol.in_line() + self.protocol.appends_in_flight()) * WAITING_BYTES
     }
 }

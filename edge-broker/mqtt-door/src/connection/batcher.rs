@@ -220,10 +220,8 @@ impl Batcher {
         if publish.retain && hub.retained.topic().is_none() {
             return false;
         }
-        if self
-            .next
-            .as_ref()
-            .is_some_and(|next| next.mqtt_topic == *topic)
+        if let Some(next) = &self.next
+            && next.mqtt_topic == *topic
         {
             return true;
         }
@@ -352,7 +350,7 @@ impl Batcher {
         changes: Vec<ClientChange>,
         pending: PendingAck,
     ) {
-        let is_subscription = matches!(pending, PendingAck::SubAck(..) | PendingAck::UnsubAck(..));
+        let is_subscription = pending.changes_subscriptions();
         let class = Class {
             level: AckLevel::Disk,
             // Freeing a packet id is not urgent, because the client expects no answer.

@@ -105,7 +105,7 @@ impl<S> Connection<S> {
             return None;
         }
         let catch_up = self.catch_up.take();
-        let frames = catch_up.as_deref().map(CatchUp::frames).unwrap_or_default();
+        let frames = catch_up.as_deref().map_or_default(CatchUp::frames);
         let taken = Undelivered {
             frames,
             passed: catch_up.map_or(0, |catch_up| catch_up.passed()),
@@ -117,7 +117,7 @@ impl<S> Connection<S> {
             let filter = &subscription.filter.filter;
             crate::delivery::shared::leave(&self.hub, filter, self.mailbox.id);
         }
-        let mut session = self.protocol.take_session();
+        let mut session = std::mem::take(self.protocol.session_mut());
         std::mem::take(&mut self.retained).park(&mut session);
         let mut persistent = Box::new(PersistentSession {
             pending_acks: self.protocol.take_pending_acks(),
@@ -184,16 +184,10 @@ impl Cleanup {
         }
         if let Some(mut persistent) = self.persistent.take() {
             self.settle_session(&mut persistent).await;
-            let PersistentSession {
-                session,
-                mailbox,
-                taken,
-                ended,
-                ..
-            } = *persistent;
+            let (session, mailbox) = (persistent.session, persistent.mailbox);
             let with_progress = |ended| (ended, session.outbox.progress().ignoring_sent());
-            let counts: Vec<_> = ended.into_iter().map(with_progress).collect();
-            self.hub.sessions.keep(session, &mailbox, &taken);
+            let counts: Vec<_> = persistent.ended.into_iter().map(with_progress).collect();
+            self.hub.sessions.keep(session, &mailbox, &persistent.taken);
             // Only now does the backlog have the frames of the messages that were under way.
             let sessions = &self.hub.sessions;
             for (ended, progress) in counts {
@@ -237,10 +231,8 @@ impl Cleanup {
         // The remaining acknowledgements belong to abandoned appends.
         let abandoned = std::mem::take(&mut persistent.pending_acks).into_iter();
         persistent.settle_all(&self.hub, abandoned.map(|(_, pending)| pending), false);
-        persistent
-            .session
-            .marks
-            .retain(|_, mark| *mark != Mark::Storing);
+        let marks = &mut persistent.session.marks;
+        marks.retain(|_, mark| *mark != Mark::Storing);
     }
 }
 

@@ -80,17 +80,11 @@ impl<S: Transport> Connection<S> {
     async fn delay_repeated_refusal(&mut self, close: &Close) {
         let hold_ms = self.hub.monitor.hold_ms(self.protocol.client_id());
         if hold_ms > 0 {
-            log::debug!(
-                "client {} held for {hold_ms} ms: {}",
-                self.name(),
-                close.why.what
-            );
+            let (name, what) = (self.name(), close.why.what);
+            log::debug!("client {name} held for {hold_ms} ms: {what}");
             if let Some(registered) = &self.registered {
-                within(
-                    Duration::from_millis(hold_ms),
-                    registered.signal_slot.signalled(),
-                )
-                .await;
+                let signalled = registered.signal_slot.signalled();
+                within(Duration::from_millis(hold_ms), signalled).await;
             }
         }
     }

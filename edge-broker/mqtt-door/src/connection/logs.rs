@@ -32,9 +32,7 @@ impl<S: Transport> Connection<S> {
             if self.should_log(refusal.what) {
                 let access = self.protocol.session().access.as_ref();
                 let user = access.and_then(|access| access.user());
-                let user = user
-                    .map(|user| format!(" (user {user})"))
-                    .unwrap_or_default();
+                let user = user.map_or_default(|user| format!(" (user {user})"));
                 log::warn!("client {}{user}: {refusal}", self.name());
             }
         }
@@ -43,9 +41,8 @@ impl<S: Transport> Connection<S> {
     /// Logs a refusal. `publish` is the first refused message, if that is known.
     pub(super) fn log_refused(&self, publish: Option<&Publish>, why: &impl fmt::Display) {
         if self.should_log("refused") {
-            let to = publish.map(|publish| format!(" to {}", name(&publish.topic)));
-            let (client, to) = (self.name(), to.unwrap_or_default());
-            log::warn!("client {client}: publish{to} refused: {why}");
+            let to = publish.map_or_default(|publish| format!(" to {}", name(&publish.topic)));
+            log::warn!("client {}: publish{to} refused: {why}", self.name());
         }
     }
 

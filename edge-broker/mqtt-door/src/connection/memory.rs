@@ -123,13 +123,9 @@ impl<S: Transport> Connection<S> {
         }
         let append = self.blocked.append.as_ref();
         let target = self.blocked.target.as_ref();
-        let batches: usize = self
-            .batches
-            .iter()
-            .map(|batch| batch.request.items.held_bytes())
-            .sum();
+        let batches = self.batches.iter().map(|it| it.request.items.held_bytes());
         let read_bytes = self.parsed_buffer_bytes;
-        batches
+        batches.sum::<usize>()
             + append.map_or(0, |waiting| waiting.bytes)
             + target.map_or(0, |waiting| waiting.publish.bytes().max(read_bytes))
     }

@@ -12,8 +12,8 @@ use crate::codec::packet::{Heard, Limit, Reason, Version};
 use crate::codec::text::is_accepted;
 use crate::delivery::catch_up::{CatchUp, CatchUpStep, SpoolReader};
 use crate::delivery::shared;
-use crate::message::{Delivery, Message, name};
-use crate::protocol::{Close, Subscription, TooLarge, WantedRetained};
+use crate::message::{Delivery, name, string};
+use crate::protocol::{Close, Subscription, WantedRetained};
 use crate::retained::Moment;
 use crate::session::clients::Signal;
 use crate::subscription::mailbox::Contents;
@@ -71,7 +71,7 @@ impl<S: Transport> Connection<S> {
     /// Resumes a session by rejoining its shared subscriptions and queueing the retained messages
     /// that the client has not received yet.
     pub(super) fn resume(&mut self) {
-        let rests = self.protocol.take_retained_rests();
+        let rests = std::mem::take(&mut self.protocol.session_mut().retained_rests);
         let session = self.protocol.session();
         for subscription in &session.shared {
             shared::join(&self.hub, &self.mailbox, subscription, &self.protocol);
@@ -95,18 +95,15 @@ impl<S: Transport> Connection<S> {
     fn note_retained(&mut self) {
         for WantedRetained { subscription, .. } in self.protocol.take_retained_done() {
             self.retained.forget_sent();
-            let client = String::from_utf8_lossy(self.protocol.client_id());
-            let filter = String::from_utf8_lossy(&subscription.filter.filter).into_owned();
-            let change = ClientChange::HasRetained(filter);
-            self.hub.site.note_client(&client, change);
+            let change = ClientChange::HasRetained(string(&subscription.filter.filter));
+            self.hub.sessions.note(self.protocol.client_id(), change);
         }
     }
 
     /// Fails if another task has signalled this connection to close.
     fn poll_signal(&mut self, cx: &Context) -> Result<(), Close> {
-        let Some(Poll::Ready(signal)) =
-            self.registered.as_ref().map(|one| one.signal_slot.poll(cx))
-        else {
+        let signal = self.registered.as_ref().map(|it| it.signal_slot.poll(cx));
+        let Some(Poll::Ready(signal)) = signal else {
             return Ok(());
         };
         match signal {
@@ -156,7 +153,9 @@ impl<S: Transport> Connection<S> {
         self.poll_signal(cx)?;
         self.follow_config()?;
         self.protocol.renew_rights()?;
-        self.withhold_held_back();
+        if let Some(mail) = self.protocol.take_denied_held_back() {
+            self.withhold(&mail);
+        }
         self.check_claim()?;
         let mailbox = self.mailbox.clone();
         let mut contents = mailbox.lock();
@@ -229,11 +228,7 @@ impl<S: Transport> Connection<S> {
     /// The oldest frame with a message that was taken from the mailbox or read from the log, but
     /// that the client has not acknowledged.
     fn cursor(&self) -> Option<u64> {
-        let found = self
-            .catch_up
-            .as_deref()
-            .map(CatchUp::frames)
-            .unwrap_or_default();
+        let found = self.catch_up.as_deref().map_or_default(CatchUp::frames);
         found.into_iter().chain(self.protocol.cursor()).min()
     }
 
@@ -278,7 +273,7 @@ impl<S: Transport> Connection<S> {
         if !mail.message.publish.is_accepted() && !self.make_acceptable(mail) {
             return Err(LossCause::ControlCharacters);
         }
-        (self.protocol.deliver(mail)).map_err(|TooLarge| LossCause::TooLarge)?;
+        self.protocol.deliver(mail)?;
         self.hub.monitor.counters.publishes_out.add(1);
         self.mailbox.metrics.sent.add_one();
         Ok(())
@@ -289,20 +284,10 @@ impl<S: Transport> Connection<S> {
         let session = self.protocol.session();
         let cause = session.cause_of_denial(&mail.message.publish.topic);
         if cause == LossCause::SessionTaken && self.should_log("dropped") {
-            log::warn!(
-                "client {}: messages are dropped: {}",
-                self.name(),
-                cause.words()
-            );
+            let (name, why) = (self.name(), cause.words());
+            log::warn!("client {name}: messages are dropped: {why}");
         }
         self.count_dropped(cause, mail);
-    }
-
-    /// Drops the message that waits for its packet id, if the client may no longer read it.
-    fn withhold_held_back(&mut self) {
-        if let Some(mail) = self.protocol.take_denied_held_back() {
-            self.withhold(&mail);
-        }
     }
 
     /// Removes the properties whose control characters might make the client disconnect. Returns
@@ -337,9 +322,7 @@ impl<S: Transport> Connection<S> {
     fn count_dropped(&self, cause: LossCause, mail: &Delivery) {
         // Complete the lease, or a shared subscription would redeliver the message for ever.
         mail.lease.iter().for_each(|lease| lease.done());
-        let Message {
-            publish, client_id, ..
-        } = &*mail.message;
+        let (publish, client_id) = (&mail.message.publish, &mail.message.client_id);
         self.hub.router.dropped_one(cause, publish, client_id);
     }
 
@@ -461,31 +444,29 @@ impl<S: Transport> Connection<S> {
 }
 
 fn close_for(signal: Signal) -> Close {
-    let (reason, what) = match signal {
-        Signal::TakenOver => (
-            Reason::TAKEN_OVER,
-            "another connection came with the same client id",
-        ),
-        Signal::Elsewhere => (Reason::TAKEN_OVER, "the client went on at another gateway"),
-        Signal::Outdated | Signal::Adopted(_) => (
-            Reason::SERVER_BUSY,
-            "the site changed its session while this gateway was cut off",
-        ),
-        Signal::HoldsMost => {
-            let what = "the gateway's memory is nearly used, and this client holds the most";
-            let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
-            return close.by(Limit::of("memory.bytes_max"));
-        }
-        Signal::Stalled => {
-            let what = "it has stopped reading a large message, and others wait for that memory";
-            let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
-            return close.by(Limit::of("memory.bytes_max"));
-        }
-        Signal::Stop => (Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
-        Signal::Kicked | Signal::Forgotten => (
-            Reason::ADMINISTRATIVE_ACTION,
-            "somebody sent it away by command",
-        ),
+    let reason = match signal {
+        Signal::TakenOver | Signal::Elsewhere => Reason::TAKEN_OVER,
+        Signal::Outdated | Signal::Adopted(_) => Reason::SERVER_BUSY,
+        Signal::HoldsMost | Signal::Stalled => Reason::QUOTA_EXCEEDED,
+        Signal::Stop => Reason::SERVER_SHUTTING_DOWN,
+        Signal::Kicked | Signal::Forgotten => Reason::ADMINISTRATIVE_ACTION,
     };
-    Close::gateway(reason, what)
+    let what = match signal {
+        Signal::TakenOver => "another connection came with the same client id",
+        Signal::Elsewhere => "the client went on at another gateway",
+        Signal::Outdated | Signal::Adopted(_) => {
+            "the site changed its session while this gateway was cut off"
+        }
+        Signal::HoldsMost => "the gateway's memory is nearly used, and this client holds the most",
+        Signal::Stalled => {
+            "it has stopped reading a large message, and others wait for that memory"
+        }
+        Signal::Stop => "the gateway is stopping",
+        Signal::Kicked | Signal::Forgotten => "somebody sent it away by command",
+    };
+    let close = Close::gateway(reason, what);
+    match signal {
+        Signal::HoldsMost | Signal::Stalled => close.by(Limit::of("memory.bytes_max")),
+        _ => close,
+    }
 }

@@ -50,18 +50,11 @@ impl<S> Connection<S> {
         let Some(rate_limits) = &mut self.rate_limits else {
             return;
         };
-        let waits = [
-            (
-                "mqtt.messages_per_s_max",
-                rate_limits.messages.take(now_ms, messages),
-            ),
-            (
-                "mqtt.bytes_per_s_max",
-                rate_limits.bytes.take(now_ms, bytes as u64),
-            ),
-        ];
-        let Some((key, wait_ms)) = waits.into_iter().max_by_key(|(_, wait_ms)| *wait_ms) else {
-            return;
+        let for_messages = rate_limits.messages.take(now_ms, messages);
+        let for_bytes = rate_limits.bytes.take(now_ms, bytes as u64);
+        let (key, wait_ms) = match for_messages > for_bytes {
+            true => ("mqtt.messages_per_s_max", for_messages),
+            false => ("mqtt.bytes_per_s_max", for_bytes),
         };
         if wait_ms > 0 {
             let wait_ms = wait_ms.max(PAUSE_MS_MIN);

@@ -90,7 +90,7 @@ impl<S: Transport> Connection<S> {
         if let Some(registered) = &self.registered {
             self.hub.clients.set_guest(registered, access.is_guest());
         }
-        self.protocol.set_access(access);
+        self.protocol.session_mut().set_access(access);
         for subscription in &self.protocol.session().shared {
             shared::join(&self.hub, &self.mailbox, subscription, &self.protocol);
         }

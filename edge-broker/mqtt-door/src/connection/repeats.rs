@@ -20,7 +20,7 @@ use smol::{Task, Timer};
 use super::{Connection, Transport};
 use crate::delivery::newest;
 use crate::digest::Digest;
-use crate::message::{Delivery, Lease, string};
+use crate::message::{Delivery, Lease};
 use crate::payloads::Shortage;
 use crate::position::is_retained;
 use crate::repeats::{Findings, RepeatId};
@@ -175,7 +175,7 @@ impl<S: Transport> Connection<S> {
             Box::new(Repeater { step, in_flight })
         });
         if repeats.is_empty() {
-            self.protocol.forget_repeats();
+            self.protocol.session_mut().repeats = None;
             return true;
         }
         let mut progress = false;
@@ -240,7 +240,7 @@ impl<S: Transport> Connection<S> {
         repeats.advance();
         if let Some(noted_in) = repeats.poll_corrected() {
             let change = ClientChange::Delivery(DeliveryChange::Corrected(noted_in));
-            (self.hub.site).note_client(&string(&self.mailbox.client_id), change);
+            self.hub.sessions.note(&self.mailbox.client_id, change);
         }
         let has_work = repeats.open().next().is_some() || repeats.unread_resent().is_some();
         has_work.then(|| Step::Searching(newest::request(&self.hub, self.mailbox.id, repeats)))

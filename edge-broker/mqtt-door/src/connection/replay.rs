@@ -170,7 +170,7 @@ impl<S: Transport> Connection<S> {
     /// Begins anew with the filters that the session has kept.
     pub(super) fn resume_replays(&mut self) {
         let is_local = self.origin.as_ref().is_some_and(|it| it.is_local);
-        self.protocol.set_local(is_local);
+        self.protocol.session_mut().is_local = is_local;
         let session = self.protocol.session();
         let filters = session.filters().filter(|it| is_history_name(it));
         for filter in Vec::from_iter(filters.cloned()) {
@@ -187,11 +187,8 @@ impl<S: Transport> Connection<S> {
 
     /// Tells the protocol how many of a packet's filters may get a reader.
     pub(super) fn count_free_replays(&mut self, subscribe: &Subscribe) {
-        if !subscribe
-            .filters
-            .iter()
-            .any(|it| is_history_name(&it.filter))
-        {
+        let mut wanted = subscribe.filters.iter();
+        if !wanted.any(|it| is_history_name(&it.filter)) {
             return;
         }
         let readers = || self.replays.iter().flat_map(|it| &it.0);

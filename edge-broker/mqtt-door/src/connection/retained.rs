@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use edge_site::{LogPosition, ReadError, RecordBatch, TopicId, TopicPartition};
+use edge_site::{LogPosition, ReadError, RecordBatch};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 
 use self::rest::Sent;
@@ -22,7 +22,7 @@ use crate::codec::packet::QoS;
 use crate::delivery::admission::Admission;
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord};
-use crate::position::RETAINED_FRAME;
+use crate::position::retained_position;
 use crate::protocol::Subscription;
 use crate::retained::{Moment, PageLimits, Source};
 use crate::subscription::StaleRetained;
@@ -278,7 +278,7 @@ impl RetainedStream {
             (None, _) => None,
         };
         let location = first.offset.zip(hub.retained.index().log);
-        let location = location.map(|(offset, topic)| position_of(topic, offset));
+        let location = location.map(|(offset, topic)| retained_position(topic, offset));
         let mut delivery = message.and_then(|message| lookup.delivery(message, location));
         if let Some(delivery) = &mut delivery
             && !self.admission.admit(hub, session, delivery)
@@ -422,11 +422,8 @@ impl Lookup {
     }
 
     fn held_bytes(&self) -> usize {
-        let topics = self
-            .found
-            .iter()
-            .map(|(topic, _)| size_of::<Wanted>() + topic.len());
-        size_of::<Lookup>() + topics.sum::<usize>()
+        let topics: usize = self.found.iter().map(|(topic, _)| topic.len()).sum();
+        size_of::<Lookup>() + self.found.len() * size_of::<Wanted>() + topics
     }
 
     /// Builds the delivery, or returns `None` if No Local excludes the client's own message.
@@ -448,18 +445,6 @@ fn read_spooled(hub: &Hub, proposal: u64, topic: Bytes) -> Reading {
     let retained = hub.retained.clone();
     let read = async move { Read::Spool(proposal, retained.read_spooled(proposal, &topic).await) };
     Box::pin(hub.read_in_turn(read))
-}
-
-/// The position of a retained message; it has no frame.
-fn position_of(topic: TopicId, offset: i64) -> LogPosition {
-    LogPosition {
-        frame: RETAINED_FRAME,
-        partition: TopicPartition {
-            topic,
-            partition: 0,
-        },
-        offset,
-    }
 }
 
 impl Wanted {

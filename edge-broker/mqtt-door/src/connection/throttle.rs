@@ -68,11 +68,7 @@ impl<S> Connection<S> {
 impl<S: Transport> Connection<S> {
     /// Whether the first packet, a PUBLISH of this length, may be taken now.
     pub(super) fn has_turn(&mut self, now_ms: u64, length: usize) -> bool {
-        if self
-            .throttle
-            .as_ref()
-            .is_none_or(|it| it.charged.messages == 0)
-        {
+        if self.throttle.as_ref().map_or(0, |it| it.charged.messages) == 0 {
             self.charge(now_ms);
         }
         let Some(throttle) = self.throttle.as_mut().filter(|it| now_ms >= it.until_ms) else {

@@ -21,10 +21,8 @@ impl<S: Transport> Connection<S> {
     }
 
     pub(super) fn poll_timer(&mut self, cx: &mut Context, now_ms: u64) {
-        let subscribing = self
-            .protocol
-            .changes_subscriptions()
-            .then_some(self.subscribing_until_ms);
+        let is_subscribing = self.protocol.changes_subscriptions();
+        let subscribing = is_subscribing.then_some(self.subscribing_until_ms);
         let waits = subscribing.into_iter().chain([self.paced_until_ms()]);
         let waits = waits.chain(self.takeover.iter().flat_map(|it| it.deadlines_ms()));
         let waits = waits.filter(|until_ms| *until_ms > now_ms);
@@ -33,14 +31,10 @@ impl<S: Transport> Connection<S> {
             return;
         };
         // The timer is not moved for each packet: it goes off early and is set again.
-        if self
-            .timer_ms
-            .is_none_or(|set| set > deadline || set <= now_ms)
-        {
+        if self.timer_ms.is_none_or(|ms| ms > deadline || ms <= now_ms) {
             self.timer_ms = Some(deadline);
-            self.timer.set_after(Duration::from_millis(
-                deadline.saturating_sub(now_ms).max(1),
-            ));
+            let wait_ms = deadline.saturating_sub(now_ms).max(1);
+            self.timer.set_after(Duration::from_millis(wait_ms));
         }
         if Pin::new(&mut self.timer).poll(cx).is_ready() {
             self.timer_ms = None;

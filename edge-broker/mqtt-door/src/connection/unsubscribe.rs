@@ -46,12 +46,8 @@ impl<S: Transport> Connection<S> {
         let unread = contents.log.unread_from();
         drop(contents);
         hub.subscriptions.keep_unanswered(&self.mailbox);
-        if let Some(unread) = self
-            .catch_up
-            .as_deref()
-            .map(CatchUp::unread_from)
-            .or(unread)
-        {
+        let unsearched = self.catch_up.as_deref().map(CatchUp::unread_from);
+        if let Some(unread) = unsearched.or(unread) {
             let progress = self.protocol.session().outbox.progress();
             let progress = progress.ignoring_sent().ignoring_before(unread);
             hub.sessions

@@ -101,12 +101,10 @@ impl<S: Transport> Connection<S> {
         };
         if !sent.spares.is_empty() {
             without_disk::note_refusal(hub, refused);
-            for Spare {
-                publish, stored_ms, ..
-            } in &sent.spares
-            {
+            for spare in &sent.spares {
+                let (publish, stored_ms) = (&spare.publish, spare.stored_ms);
                 let retained = retained.filter(|_| publish.retain).cloned();
-                without_disk::deliver_refused(hub, publish, client_id, *stored_ms, retained);
+                without_disk::deliver_refused(hub, publish, client_id, stored_ms, retained);
             }
             let items: Vec<usize> = sent.spares.iter().map(|it| it.item).collect();
             self.protocol.handle_unstored_items(append, &items);

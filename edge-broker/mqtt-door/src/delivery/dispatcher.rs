@@ -244,11 +244,9 @@ impl Dispatcher {
                 true => None,
                 false => hub.router.history.get().filters_of(&topic.name),
             };
-            hub.subscriptions.any_filter(|subscribed| match &filters {
-                Some(filters) => filters
-                    .iter()
-                    .any(|routed| filters_overlap(routed, subscribed)),
-                None => true,
+            hub.subscriptions.any_filter(|subscribed| {
+                let overlaps = |routed: &Bytes| filters_overlap(routed, subscribed);
+                filters.as_ref().is_none_or(|all| all.iter().any(overlaps))
             })
         })
     }

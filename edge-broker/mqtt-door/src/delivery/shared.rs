@@ -80,7 +80,7 @@ async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
     smol::future::or(distribution, review_unreadable(hub, group)).await;
     let progress = group.progress();
     let unfinished = |reading: &CatchUp| reading.frames_with(|at| progress.lacks(at));
-    let found = catch_up.as_ref().map(unfinished).unwrap_or_default();
+    let found = catch_up.as_ref().map_or_default(unfinished);
     let frames = found.into_iter().chain(group.take_frames());
     let passed = catch_up.as_ref().map_or(0, CatchUp::passed);
     let dispatching = || hub.subscriptions.dispatching();
@@ -213,14 +213,8 @@ fn read_log(
     cx: &mut Context,
 ) -> bool {
     let Some(reading) = catch_up else { return true };
-    match reading.poll_next(
-        hub,
-        &group.mailbox,
-        group.cursor(),
-        |_| true,
-        std::iter::empty,
-        cx,
-    ) {
+    let (mailbox, cursor) = (&group.mailbox, group.cursor());
+    match reading.poll_next(hub, mailbox, cursor, |_| true, std::iter::empty, cx) {
         Poll::Pending => return false,
         Poll::Ready(CatchUpStep::Delivery(mail)) if group.mailbox.lock().is_repeat(&mail) => {}
         Poll::Ready(CatchUpStep::Delivery(mail)) => group.give_unless_finished(&mail),

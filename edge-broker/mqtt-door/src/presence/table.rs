@@ -269,10 +269,8 @@ impl Table {
         while self.backlog.len() > count_max
             && let Some(oldest) = self.backlog.pop_front()
         {
-            if self
-                .entries
-                .get(&oldest)
-                .is_some_and(|it| is_unpublished(it))
+            if let Some(entry) = self.entries.get(&oldest)
+                && is_unpublished(entry)
             {
                 self.evicted += u64::from(self.policy.is_some());
                 self.remove(&oldest);
@@ -431,10 +429,8 @@ impl Table {
                 // Without a fence, two gateways would correct each other for ever.
                 None if online_at.is_some() && !local.is_fenced() => return IDLE,
                 None => {
-                    return at(
-                        entry.corrected_ms.map_or(0, |ms| ms + RETRY_MS),
-                        Step::Online,
-                    );
+                    let due_ms = entry.corrected_ms.map_or(0, |ms| ms + RETRY_MS);
+                    return at(due_ms, Step::Online);
                 }
             }
         }
@@ -455,10 +451,8 @@ impl Table {
             Some(_) if entry.is_surplus => Step::Clear,
             Some(policy) => {
                 let age_ms = now.ran_ms.saturating_sub(last.ran_ms);
-                at(
-                    now.mono_ms + policy.keep_ms.saturating_sub(age_ms),
-                    Step::Clear,
-                )
+                let left_ms = policy.keep_ms.saturating_sub(age_ms);
+                at(now.mono_ms + left_ms, Step::Clear)
             }
         }
     }

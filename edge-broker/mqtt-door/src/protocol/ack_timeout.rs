@@ -79,12 +79,8 @@ impl Protocol {
 
     fn is_skipped_too_long(&mut self, now_ms: u64) -> bool {
         let before = self.ack_timeout.skipped.take();
-        let Some(skipped) = self
-            .session
-            .outbox
-            .skipped()
-            .filter(|one| one.holds_position)
-        else {
+        let skipped = self.session.outbox.skipped();
+        let Some(skipped) = skipped.filter(|one| one.holds_position) else {
             return false;
         };
         let same = before.filter(|(pkid, _)| *pkid == skipped.pkid);

@@ -271,9 +271,7 @@ impl Protocol {
 
     /// The memory of the acknowledgement queue.
     pub(crate) fn ack_queue_bytes(&self) -> usize {
-        let AckQueue {
-            entries, appends, ..
-        } = &self.acks;
+        let (entries, appends) = (&self.acks.entries, &self.acks.appends);
         entries.capacity() * size_of::<Waiting>() + appends.capacity() * size_of::<Append>()
     }
 

@@ -166,15 +166,12 @@ impl Protocol {
         now_ms: u64,
     ) -> Protocol {
         let keep_alive_s = limits.keep_alive_s(&connect);
-        let Opened {
-            mut session,
-            is_present,
-        } = opened;
+        let mut session = opened.session;
         let granted = limits.granted(&connect, &session, assigned);
         let mut transmit = BytesMut::new();
         let connack = ConnAck {
             reason: Reason::SUCCESS,
-            session_present: is_present,
+            session_present: opened.is_present,
             granted: Some(granted),
         };
         encode_for(connect.version, &Reply::ConnAck(connack), &mut transmit);
@@ -183,20 +180,18 @@ impl Protocol {
             last_ms: now_ms,
         });
         session.set_will(connect.will.map(|will| Will { heard, ..will }));
-        let properties = connect.properties;
+        let asked = connect.properties;
         let mut protocol = Protocol {
             session,
             sender: None,
             version: connect.version,
             is_bridge: connect.is_bridge,
             limits,
-            problem_information: properties
+            problem_information: asked
                 .problem_information
                 .unwrap_or(limits.puback_properties),
-            packet_bytes_max: properties
-                .packet_bytes_max
-                .map_or(usize::MAX, |b| b as usize),
-            window: limits.window(properties.receive_maximum),
+            packet_bytes_max: asked.packet_bytes_max.map_or(usize::MAX, |b| b as usize),
+            window: limits.window(asked.receive_maximum),
             held_back: None,
             ack_timeout: AckTimeout::new(now_ms),
             keep_alive_ms: u64::from(keep_alive_s) * 1500,
@@ -206,8 +201,7 @@ impl Protocol {
             space_check_at_ms: None,
             withholds_acks: false,
             aliases: Vec::new(),
-            alias_bytes: 0,
-            aliases_out: Aliases::new(properties.topic_alias_max),
+            aliases_out: Aliases::new(asked.topic_alias_max),
             acks: AckQueue::default(),
             pending_acks: VecDeque::new(),
             postponed: Vec::new(),

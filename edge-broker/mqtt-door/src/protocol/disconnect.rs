@@ -73,18 +73,14 @@ impl Protocol {
             self.session.has_new_expiry = expiry_s != self.session.expiry_s;
             self.session.expiry_s = expiry_s;
         }
-        let cause = if reason == Reason(0x00) {
+        let cause = if reason == Reason::SUCCESS {
+            self.session.take_will();
             Cause::Client
         } else {
             Cause::ClientWithWill
         };
-        if cause == Cause::Client {
-            self.session.take_will();
-        }
-        Step::Close(Close {
-            cause,
-            ..Close::gateway(reason, "the client disconnected")
-        })
+        let why = Violation::new(reason, "the client disconnected");
+        Step::Close(Close { cause, why })
     }
 
     /// Makes the session end with this connection, whatever the client wants.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::{Buf, Bytes};
+use edge_site::LossCause;
 
 use super::{Protocol, Step};
 use crate::codec::packet::{QoS, Reason, Reply};
@@ -10,10 +11,6 @@ use crate::codec::{Alias, Delivered, encode_publish, encode_publish_head, publis
 use crate::message::Delivery;
 use crate::protocol::Sending;
 use crate::separation::session::PendingRepeats;
-
-/// The packet exceeds the client's maximum size.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TooLarge;
 
 /// The maximum number of outbound topic aliases per client, even if the client accepts more.
 const ALIASES_MAX: u16 = 16;
@@ -107,7 +104,7 @@ impl Protocol {
 
     /// Writes a message to the transmit buffer. The caller must have checked `can_send`. Messages
     /// that a persistent session has already received are skipped.
-    pub(crate) fn deliver(&mut self, delivery: &Delivery) -> Result<(), TooLarge> {
+    pub(crate) fn deliver(&mut self, delivery: &Delivery) -> Result<(), LossCause> {
         let publish = &delivery.message.publish;
         let alias = self.aliases_out.find(&publish.topic);
         let mut fields = Delivered {
@@ -121,19 +118,15 @@ impl Protocol {
         };
         let bytes = publish_bytes(self.version, publish, fields);
         if bytes > self.packet_bytes_max {
-            return Err(TooLarge);
+            return Err(LossCause::TooLarge);
         }
         let Some((pkid, dup)) = self.packet_id(delivery) else {
             return Ok(());
         };
         fields.pkid = pkid;
         fields.dup = dup;
-        if let Some(Alias {
-            number,
-            is_known: false,
-        }) = alias
-        {
-            self.aliases_out.register(&publish.topic, number);
+        if let Some(new) = alias.filter(|alias| !alias.is_known) {
+            self.aliases_out.register(&publish.topic, new.number);
         }
         // A message that waited for its packet id can follow another large one, and is then copied.
         if delivery.has_large_payload() && self.large.is_none() {
@@ -207,7 +200,7 @@ impl Protocol {
     /// The oldest frame with a message that was taken from the mailbox but not yet acknowledged, or
     /// after which the client may be owed the newest one.
     pub(crate) fn cursor(&self) -> Option<u64> {
-        let unacknowledged = self.session.cursor().map(|at| at.frame);
+        let unacknowledged = self.session.outbox.cursor().map(|at| at.frame);
         unacknowledged
             .into_iter()
             .chain(self.session.repeats_from())
@@ -217,10 +210,6 @@ impl Protocol {
     /// The session's pending repeats, which exist from now on.
     pub(crate) fn repeats(&mut self) -> &mut PendingRepeats {
         self.session.repeats.get_or_insert_default()
-    }
-
-    pub(crate) fn forget_repeats(&mut self) {
-        self.session.repeats = None;
     }
 
     /// Records that the session has reached the dispatcher, and that its messages in the frames
@@ -252,16 +241,10 @@ impl Aliases {
             return None;
         }
         let next = self.by_topic.len() as u16 + 1;
-        match self.by_topic.get(topic) {
-            Some(&number) => Some(Alias {
-                number,
-                is_known: true,
-            }),
-            None => (next <= self.count_max).then_some(Alias {
-                number: next,
-                is_known: false,
-            }),
-        }
+        let known = self.by_topic.get(topic).copied();
+        let number = known.or((next <= self.count_max).then_some(next))?;
+        let is_known = known.is_some();
+        Some(Alias { number, is_known })
     }
 
     /// An upper bound for the memory of the aliases.

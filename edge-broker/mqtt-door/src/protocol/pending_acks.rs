@@ -15,7 +15,7 @@ use super::timers::SPACE_CHECK_MS;
 use super::{Close, Protocol, Step};
 use crate::codec::packet::{QoS, Reason, Reply, SubscribeFilter};
 use crate::message::Outcome;
-use crate::protocol::{Mark, Receipt, RetainedRest, Subscription, WantedRetained};
+use crate::protocol::{Mark, Receipt, Subscription, WantedRetained};
 
 /// An acknowledgement that waits for its session change to be stored.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,15 +53,19 @@ fn unsubscribed(filter: &Bytes) -> Vec<ClientChange> {
     let filter = String::from_utf8_lossy(filter).into_owned();
     let mut changes = Vec::new();
     if !filter.starts_with("$share/") {
-        changes.push(ClientChange::Delivery(DeliveryChange::Ending(
-            filter.clone(),
-        )));
+        let ending = DeliveryChange::Ending(filter.clone());
+        changes.push(ClientChange::Delivery(ending));
     }
     changes.push(ClientChange::Unsubscribed(filter));
     changes
 }
 
 impl PendingAck {
+    /// Whether it answers a SUBSCRIBE or an UNSUBSCRIBE.
+    pub(crate) fn changes_subscriptions(&self) -> bool {
+        matches!(self, PendingAck::SubAck(..) | PendingAck::UnsubAck(..))
+    }
+
     /// The changes of a SUBSCRIBE or an UNSUBSCRIBE, without those that `is_same` finds needless.
     pub(crate) fn changes_except(
         &self,
@@ -96,15 +100,10 @@ fn not_stored() -> Close {
 }
 
 impl Protocol {
-    /// Whether session changes must be stored before they are acknowledged.
-    fn is_persistent(&self) -> bool {
-        self.session.is_persistent()
-    }
-
     /// Whether a subscription must be stored in the log. In a site, that includes every member of a
     /// shared subscription, because the group ends when its last member leaves.
     fn is_logged(&self, filter: &[u8]) -> bool {
-        self.is_persistent() || self.session.is_fenced && filter.starts_with(b"$share/")
+        self.session.is_persistent() || self.session.is_fenced && filter.starts_with(b"$share/")
     }
 
     pub(super) fn answer_subscribe(
@@ -139,16 +138,15 @@ impl Protocol {
         // Without its filter, only this tells that an unacknowledged message has to be sent again.
         let acknowledged = self.session.outbox.acknowledged();
         if let Some(acknowledged) = acknowledged.filter(|it| !it.open.is_empty()) {
-            changes.push(ClientChange::Delivery(DeliveryChange::Acknowledged(
-                acknowledged,
-            )));
+            let change = DeliveryChange::Acknowledged(acknowledged);
+            changes.push(ClientChange::Delivery(change));
         }
         Step::Change(changes, PendingAck::UnsubAck(pkid, reasons, removed))
     }
 
     /// PUBREL: the client will not send this message again.
     pub(super) fn handle_pubrel(&mut self, pkid: u16) -> Step {
-        let is_persistent = self.is_persistent();
+        let is_persistent = self.session.is_persistent();
         if is_persistent && self.session.is_fenced {
             self.session.marks.entry(pkid).or_insert(Mark::Stored);
         }
@@ -158,10 +156,8 @@ impl Protocol {
             Some(Mark::Storing | Mark::Releasing) => {}
             Some(mark) if is_persistent => {
                 *mark = Mark::Releasing;
-                return Step::Change(
-                    vec![ClientChange::Released(pkid)],
-                    PendingAck::PubComp(pkid),
-                );
+                let released = ClientChange::Released(pkid);
+                return Step::Change(vec![released], PendingAck::PubComp(pkid));
             }
             Some(_) => self.complete(pkid),
         }
@@ -179,7 +175,7 @@ impl Protocol {
             return self.complete_delivery(pkid);
         }
         match self.session.outbox.receive(pkid) {
-            Receipt::Note(position) if self.is_persistent() => {
+            Receipt::Note(position) if self.session.is_persistent() => {
                 let delivered = ClientChange::Delivered(position, pkid);
                 return Step::Change(vec![delivered], PendingAck::PubRel(pkid));
             }
@@ -193,7 +189,7 @@ impl Protocol {
     /// PUBCOMP: the client has forgotten the packet id.
     pub(super) fn handle_pubcomp(&mut self, pkid: u16) -> Step {
         if self.session.outbox.finish(pkid) {
-            if self.is_persistent() {
+            if self.session.is_persistent() {
                 return Step::Change(vec![ClientChange::Finished(pkid)], PendingAck::Free(pkid));
             }
             self.session.outbox.free(pkid);
@@ -216,10 +212,7 @@ impl Protocol {
     /// Sends or fails the acknowledgements that waited for a completed append.
     pub(super) fn settle_pending_acks(&mut self, append: u64, outcome: &Outcome) -> Option<Close> {
         let mut close = None;
-        while let Some((_, pending)) = self
-            .pending_acks
-            .pop_front_if(|(number, _)| *number == append)
-        {
+        while let Some((_, pending)) = self.pending_acks.pop_front_if(|it| it.0 == append) {
             match outcome {
                 Ok(_) => self.send_pending_ack(pending),
                 Err(_) => close = close.or(self.fail_pending_ack(pending)),
@@ -230,10 +223,8 @@ impl Protocol {
 
     /// Takes the next SUBACK or UNSUBACK that waits for an append.
     pub(crate) fn take_subscription_ack(&mut self, append: u64) -> Option<PendingAck> {
-        let at = self.pending_acks.iter().position(|(number, pending)| {
-            *number == append
-                && matches!(pending, PendingAck::SubAck(..) | PendingAck::UnsubAck(..))
-        })?;
+        let mut all = self.pending_acks.iter();
+        let at = all.position(|(number, it)| *number == append && it.changes_subscriptions())?;
         self.pending_acks.remove(at).map(|(_, pending)| pending)
     }
 
@@ -366,7 +357,7 @@ impl Protocol {
     /// Whether a publish at this QoS is stored together with its packet id, which is the case for
     /// QoS 2 in a persistent session.
     pub(crate) fn marks(&self, qos: QoS) -> bool {
-        qos == QoS::ExactlyOnce && self.is_persistent()
+        qos == QoS::ExactlyOnce && self.session.is_persistent()
     }
 
     /// Resumes a persistent session on a new connection.
@@ -392,16 +383,11 @@ impl Protocol {
     /// Records that a subscription's retained messages are being sent. A persistent session
     /// remembers that until the client has them.
     pub(crate) fn begin_retained(&mut self, subscription: &Subscription, since: u64) {
-        if self.is_persistent() {
+        if self.session.is_persistent() {
             let wanting = &mut self.session.wants_retained;
             wanting.retain(|one| one.subscription.filter.filter != subscription.filter.filter);
             wanting.push(WantedRetained::new(subscription.clone(), since));
         }
-    }
-
-    /// Takes what the last connection has left of the retained messages.
-    pub(crate) fn take_retained_rests(&mut self) -> Vec<RetainedRest> {
-        std::mem::take(&mut self.session.retained_rests)
     }
 
     /// Once no retained message is in flight, takes the subscriptions that were waiting for theirs.

@@ -92,8 +92,7 @@ impl Protocol {
     /// Whether a SUBSCRIBE or an UNSUBSCRIBE waits for the log, and so has no effect yet.
     pub(crate) fn changes_subscriptions(&self) -> bool {
         let mut pending = self.pending_acks.iter().map(|(_, pending)| pending);
-        self.pending_bytes() > 0
-            && pending.any(|it| matches!(it, PendingAck::SubAck(..) | PendingAck::UnsubAck(..)))
+        self.pending_bytes() > 0 && pending.any(PendingAck::changes_subscriptions)
     }
 
     /// Whether an UNSUBSCRIBE waits for the log.

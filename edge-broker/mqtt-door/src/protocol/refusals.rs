@@ -24,7 +24,7 @@ pub(crate) struct Refusal {
 
 /// The refusals that have not been logged yet, with one entry per kind.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Refusals(Vec<Refusal>);
+pub(crate) struct Refusals(pub(super) Vec<Refusal>);
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -51,14 +51,5 @@ impl Refusals {
                 count: 1,
             }),
         }
-    }
-}
-
-impl IntoIterator for Refusals {
-    type Item = Refusal;
-    type IntoIter = std::vec::IntoIter<Refusal>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.0.into_iter()
     }
 }

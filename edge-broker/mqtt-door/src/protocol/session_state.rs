@@ -29,7 +29,7 @@ use bytes::Bytes;
 use door::accounts::Access;
 use door::filter_matches;
 use door::rights::{Action, Resource, Rights, is_history_name};
-use edge_site::{LogPosition, LossCause};
+use edge_site::LossCause;
 
 pub(crate) use self::memory::{text_bytes, will_bytes};
 pub(crate) use self::outbox::{Outbox, Receipt, Sending};
@@ -267,9 +267,7 @@ impl Session {
 
     /// Whether unauthorised requests are silently ignored instead of refused.
     pub(crate) fn ignores_denials(&self) -> bool {
-        self.access
-            .as_ref()
-            .is_some_and(|access| access.are_silent())
+        self.access.as_ref().is_some_and(|it| it.are_silent())
     }
 
     /// Adds a filter, and returns whether it is new.
@@ -342,17 +340,10 @@ impl Session {
         stored.count()
     }
 
-    /// The oldest frame of the log with something that the client has not acknowledged.
-    pub(crate) fn cursor(&self) -> Option<LogPosition> {
-        self.outbox.cursor()
-    }
-
     /// The oldest frame that holds the position because the client may be owed a message.
     #[inline]
     pub(crate) fn repeats_from(&self) -> Option<u64> {
-        self.repeats
-            .as_deref()
-            .and_then(PendingRepeats::first_frame)
+        self.repeats.as_ref()?.first_frame()
     }
 
     /// Parks the session after its connection has ended. Messages in flight are sent again on the
@@ -365,12 +356,10 @@ impl Session {
         self.taken_from = None;
         self.shrink();
         // The client resends its PUBREL, whether or not the release was stored.
-        for mark in self
-            .marks
-            .values_mut()
-            .filter(|mark| **mark == Mark::Releasing)
-        {
-            *mark = Mark::Stored;
+        for mark in self.marks.values_mut() {
+            if *mark == Mark::Releasing {
+                *mark = Mark::Stored;
+            }
         }
     }
 }

@@ -37,9 +37,7 @@ impl Protocol {
     /// The next moment `handle_space` or `handle_tick` has something to do.
     pub(crate) fn deadline_ms(&self) -> Option<u64> {
         let silent = (self.keep_alive_ms > 0).then_some(self.last_packet_ms + self.keep_alive_ms);
-        let held = self
-            .held_since_ms
-            .map(|since| since + self.limits.hold_ms_max);
+        let held = self.held_since_ms.map(|ms| ms + self.limits.hold_ms_max);
         let all = [silent, held, self.space_check_at_ms, self.ack_deadline_ms()];
         all.into_iter().flatten().min()
     }
@@ -47,11 +45,10 @@ impl Protocol {
     /// Ends a hold once the disk has space. An MQTT 3.1.1 client sends a publish again only when
     /// it reconnects, and most clients subscribe only then, so the connection is closed.
     pub(crate) fn handle_space(&mut self, now_ms: u64, has_space: bool) -> Option<Close> {
-        let due_ms = self
-            .space_check_at_ms
-            .as_mut()
-            .filter(|at| now_ms >= **at)?;
-        *due_ms = now_ms + SPACE_CHECK_MS;
+        if now_ms < self.space_check_at_ms? {
+            return None;
+        }
+        self.space_check_at_ms = Some(now_ms + SPACE_CHECK_MS);
         let what = "there is space again, and the client must reconnect to repeat what was refused";
         has_space.then(|| Close::gateway(Reason::SERVER_BUSY, what))
     }
@@ -62,9 +59,8 @@ impl Protocol {
         if !is_reading {
             self.last_packet_ms = now_ms;
         }
-        if self
-            .held_since_ms
-            .is_some_and(|since| now_ms >= since + self.limits.hold_ms_max)
+        if let Some(since_ms) = self.held_since_ms
+            && now_ms >= since_ms + self.limits.hold_ms_max
         {
             let what = "a publish waited too long for room in the store";
             let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);

@@ -13,6 +13,7 @@ use door::rights::{Action, Resource};
 
 use super::{Audience, publish};
 use crate::hub::Hub;
+use crate::message::string;
 
 /// Repeats the births that are requested. Never returns.
 pub(crate) async fn repeat_births(hub: Arc<Hub>) {
@@ -31,14 +32,9 @@ async fn repeat(hub: Arc<Hub>, topic: Bytes) {
     let Some((birth, owner)) = hub.wills.judge.take_owed(&topic) else {
         return;
     };
-    let (id, topic) = (
-        String::from_utf8_lossy(&birth.client_id),
-        Resource::Topic(&topic),
-    );
-    if hub
-        .accounts
-        .allows(owner.as_ref(), &id, Action::Write, topic)
-    {
+    let (id, topic) = (string(&birth.client_id), Resource::Topic(&topic));
+    let accounts = &hub.accounts;
+    if accounts.allows(owner.as_ref(), &id, Action::Write, topic) {
         let unless_away = hub.sessions.claims.claim_of(&birth.client_id).is_some();
         let audience = Audience::OfBirth { unless_away };
         publish(&hub, birth.publish, &birth.client_id, audience).await;

@@ -15,12 +15,12 @@ use edge_site::{
 };
 use kafka_wire::partition_for_key;
 
+use super::batch::Guards;
 use crate::codec::packet::{Publish, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
 use crate::hub::Hub;
 use crate::message::AsRecord;
-use crate::order::OrderGuard;
 use crate::router::Target;
 
 /// The sender of numbered messages.
@@ -50,7 +50,7 @@ pub struct Numbered {
 /// A submitted append of numbered messages, which are stored atomically.
 pub struct InFlightAppend {
     ticket: Ticket,
-    in_line: Vec<OrderGuard>,
+    guards: Guards,
     partitions: Vec<TopicPartition>,
     /// The sequence numbers of permanently refused messages, which are not part of the append.
     pub refused: Vec<(u64, TopicError)>,
@@ -71,7 +71,7 @@ struct Batch {
     partitions: Vec<TopicPartition>,
     refused: Vec<(u64, TopicError)>,
     not_permitted: Vec<u64>,
-    guards: BTreeMap<Bytes, OrderGuard>,
+    guards: Guards,
 }
 
 /// Submits messages of one device to the site, in their order; waits for capacity. `in_log` says
@@ -100,11 +100,10 @@ pub(crate) async fn append(
         Err(TryAppendError::Busy(request)) => hub.site.append(request).await?,
         Err(TryAppendError::Refused(why)) => return Err(why),
     };
-    let mut order_guards: Vec<OrderGuard> = batch.guards.into_values().collect();
-    (order_guards.iter_mut()).for_each(|guard| guard.submitted(ticket.number()));
+    batch.guards.submitted(&ticket);
     Ok(InFlightAppend {
         ticket,
-        in_line: order_guards,
+        guards: batch.guards,
         partitions: batch.partitions,
         refused: batch.refused,
         not_permitted: batch.not_permitted,
@@ -121,7 +120,7 @@ impl Batch {
             partitions: Vec::new(),
             refused: Vec::new(),
             not_permitted: Vec::new(),
-            guards: BTreeMap::new(),
+            guards: Guards::default(),
         }
     }
 
@@ -151,8 +150,9 @@ impl Batch {
         }
         let config = &target.topic.config;
         let record = AsRecord::new(&publish, &self.client_id, &target.key, config);
-        check_size(record.bytes(), config.max_message_bytes as usize)?;
-        reserve_order(&mut self.guards, hub, &publish.topic).await;
+        let (bytes, bytes_max) = (record.bytes(), config.max_message_bytes as usize);
+        (bytes <= bytes_max).ok_or(Refused::TooLarge { bytes, bytes_max })?;
+        self.guards.reserve(hub, &publish.topic).await;
         let (item, number) = (self.request.items.len(), message.number as i64);
         let writer = (&*numbers.device, numbers.boot);
         let change = Change::numbered((item, target.partition), writer, number);
@@ -177,16 +177,13 @@ impl Batch {
         }
         let needs_log = self.request.in_log;
         let target = hub.router.ensure_target(topic, &self.client_id, needs_log);
-        let target = target.await?;
-        Ok(match key {
-            None => target,
-            Some(key) => Target {
-                partition: (target.topic)
-                    .partition(partition_for_key(&key, target.topic.partitions)),
-                key,
-                ..target
-            },
-        })
+        let mut target = target.await?;
+        if let Some(key) = key {
+            let partition = partition_for_key(&key, target.topic.partitions);
+            target.partition = target.topic.partition(partition);
+            target.key = key;
+        }
+        Ok(target)
     }
 }
 
@@ -215,28 +212,12 @@ impl Future for InFlightAppend {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let appended = ready!(Pin::new(&mut self.ticket).poll(cx));
-        let appended =
-            appended.inspect_err(|_| self.in_line.iter().for_each(OrderGuard::refused))?;
+        let appended = appended.inspect_err(|_| self.guards.refused())?;
         let mut ends = Ends::new();
         for (partition, offset) in self.partitions.iter().zip(&appended.offsets) {
             let end = ends.entry(*partition).or_insert(0);
             *end = (*end).max(offset + 1);
         }
         Poll::Ready(Ok((appended.level, ends)))
-    }
-}
-
-/// Registers the append in the ordering of an MQTT topic, unless it is registered already.
-async fn reserve_order(guards: &mut BTreeMap<Bytes, OrderGuard>, hub: &Hub, topic: &Bytes) {
-    if !guards.contains_key(topic) {
-        let reserved = hub.sequencer.reserve_order(topic).await;
-        guards.insert(topic.clone(), reserved);
-    }
-}
-
-fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Refused> {
-    match bytes > bytes_max {
-        true => Err(Refused::TooLarge { bytes, bytes_max }),
-        false => Ok(()),
     }
 }

@@ -33,11 +33,8 @@ pub(crate) async fn run(hub: Arc<Hub>) {
     let mut has_spooled = false;
     loop {
         if has_spooled && hub.sessions.has_leader() {
-            let synced = hub
-                .sessions
-                .unless_leader_lost(hub.sessions.commit_changes(Vec::new()))
-                .await;
-            has_spooled = synced != Some(Ok(()));
+            let synced = hub.sessions.commit_changes(Vec::new());
+            has_spooled = hub.sessions.unless_leader_lost(synced).await != Some(Ok(()));
             if !has_spooled {
                 settle(&hub).await;
             }

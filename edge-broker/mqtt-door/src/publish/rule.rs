@@ -65,14 +65,9 @@ fn is_property(value: &[u8]) -> bool {
 }
 
 fn packet(message: &RuleMessage) -> Publish {
-    let mut properties = PublishProperties {
-        expiry_s: message.expiry_s,
-        ..PublishProperties::default()
-    };
+    let mut user = Vec::new();
     if is_property(&message.via) {
-        properties
-            .user
-            .push((Bytes::from_static(VIA), message.via.clone()));
+        user.push((Bytes::from_static(VIA), message.via.clone()));
     }
     for topic in &message.input_topics {
         // Every denial covers the filter `#`.
@@ -81,13 +76,16 @@ fn packet(message: &RuleMessage) -> Publish {
         } else {
             Bytes::from_static(b"#")
         };
-        properties
-            .user
-            .push((Bytes::from_static(INPUT_TOPIC), guard));
+        user.push((Bytes::from_static(INPUT_TOPIC), guard));
     }
     let own_time = message.own_time_ms.map(|ms| ms.to_string().into());
-    (properties.user).extend(own_time.map(|ms| (Bytes::from_static(routes::OWN_TIME), ms)));
-    (properties.user).extend(message.partial.map(Partial::property));
+    user.extend(own_time.map(|ms| (Bytes::from_static(routes::OWN_TIME), ms)));
+    user.extend(message.partial.map(Partial::property));
+    let properties = PublishProperties {
+        expiry_s: message.expiry_s,
+        user,
+        ..PublishProperties::default()
+    };
     Publish {
         qos: QoS::AtLeastOnce,
         retain: message.retain,

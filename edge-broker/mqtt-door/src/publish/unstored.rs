@@ -44,11 +44,9 @@ pub(crate) fn deliver(hub: &Hub, mut run: Vec<Publish>, client_id: &Bytes) -> Op
         let place = AppendNumber::outside(&hub.sequencer.order, Storage::MemoryOnly);
         relief = hub.sequencer.deliver_in_turn(message, Some(place));
         hub.monitor.counters.unstored.add(1);
-    } else {
-        if std::mem::take(&mut first.retain) {
-            hub.retained
-                .clear_in_memory(&first.topic, &hub.sequencer.order);
-        }
+    } else if std::mem::take(&mut first.retain) {
+        hub.retained
+            .clear_in_memory(&first.topic, &hub.sequencer.order);
     }
     hub.monitor.counters.unstored.add(run.len() as u64);
     hub.sequencer.deliver_unstored(&run, client_id).or(relief)

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use edge_site::{LogPosition, Unpacked};
+use edge_site::{RecordBatch, Unpacked};
 
 use super::{Moment, Retained, Source};
 use crate::message::expiry::Expiry;
 use crate::message::{Delivery, Message, MqttRecord};
-use crate::position::RETAINED_FRAME;
+use crate::position::retained_position;
 
 /// A message can leave the spool or be compacted away while it is read, so a lookup tries again.
 const LOOKUPS_MAX: usize = 3;
@@ -18,6 +18,13 @@ const MISSED_WAIT: Duration = Duration::from_secs(1);
 
 /// A topic may have a retained message that cannot be read now.
 pub(crate) struct Unreadable;
+
+/// The message at an offset of a batch of `_retained`.
+pub(crate) fn message_in(batch: &RecordBatch, offset: i64) -> Option<Message> {
+    let unpacked = Unpacked::new(batch, offset);
+    let (_, record) = unpacked.records().next().filter(|(at, _)| *at == offset)?;
+    MqttRecord::new(record.ok()?)?.message()
+}
 
 impl Retained {
     /// The retained message of a topic, if it has one that can be read now.
@@ -56,12 +63,7 @@ impl Retained {
                 Some(Source::Memory(message)) => return Ok(Some(message)),
                 Some(Source::Spooled(number)) => (self.read_spooled(number, topic).await, None),
                 Some(Source::Logged(offset)) => {
-                    let partition = self.topic().ok_or(Unreadable)?.partition(0);
-                    let position = LogPosition {
-                        frame: RETAINED_FRAME,
-                        partition,
-                        offset,
-                    };
+                    let position = retained_position(self.topic().ok_or(Unreadable)?.id, offset);
                     (self.message_at(offset).await.map(Arc::new), Some(position))
                 }
             };
@@ -81,9 +83,7 @@ impl Retained {
     /// The message at an offset of `_retained`.
     pub(crate) async fn message_at(&self, offset: i64) -> Option<Message> {
         let batches = self.read(offset, 1).await.ok()?;
-        let unpacked = Unpacked::new(batches.first()?, offset);
-        let (_, record) = unpacked.records().next().filter(|(at, _)| *at == offset)?;
-        MqttRecord::new(record.ok()?)?.message()
+        message_in(batches.first()?, offset)
     }
 
     /// Whether the index may lack a message of this size although nobody has cleared it.

@@ -60,26 +60,14 @@ pub(super) const LIVE_MARK: &str = "live";
 /// The record of a retained message, with its stamp as the last header if it has one.
 pub(crate) struct RetainedRecord<'a> {
     record: AsRecord<'a>,
-    presence_mark: Option<&'a str>,
-    will_mark: Option<&'a str>,
+    /// Set if this is a presence message.
+    pub(crate) presence_mark: Option<&'a str>,
+    /// Set if this is a will or a repeated birth, or is written late, or clears at QoS 0.
+    pub(crate) will_mark: Option<&'a str>,
     stamp: Option<String>,
 }
 
-impl<'a> RetainedRecord<'a> {
-    /// Adds the presence mark, if this is a presence message.
-    pub(crate) fn marked(self, presence_mark: Option<&'a str>) -> RetainedRecord<'a> {
-        RetainedRecord {
-            presence_mark,
-            ..self
-        }
-    }
-
-    /// Adds the mark of a will or of a repeated birth, if this is one.
-    pub(crate) fn of_will(self, will_mark: Option<&'a str>) -> RetainedRecord<'a> {
-        let will_mark = will_mark.or(self.will_mark);
-        RetainedRecord { will_mark, ..self }
-    }
-
+impl RetainedRecord<'_> {
     /// Dates the record back by the length of a stall.
     pub(crate) fn backdate(&mut self, retained: &Retained, age: Duration) {
         let site_ms = retained.site_ms() - age.as_millis() as i64;

@@ -26,10 +26,8 @@ impl Retained {
 
     /// Applies a proposal to the index and marks it as dispatched. It is called before delivery.
     pub(crate) fn follow_spool(&self, proposal: &Arc<SpooledProposal>) {
-        let found = self
-            .batch_in(proposal)
-            .map(|batch| decode_records(batch, None))
-            .unwrap_or_default();
+        let batch = self.batch_in(proposal);
+        let found = batch.map_or_default(|batch| decode_records(batch, None));
         let mut index = self.index();
         index.apply_spooled(proposal.number, &found, self.site.committed_index());
         // Under the lock, so that a new subscription gets each message either live or retained.
@@ -48,10 +46,7 @@ impl Retained {
     /// returns `None` once the index knows the message's position in the log.
     pub(crate) async fn read_spooled(&self, number: u64, topic: &[u8]) -> Option<Arc<Message>> {
         let proposals = self.spool.read(number, 1).await.unwrap_or_default();
-        let Some(proposal) = proposals
-            .front()
-            .filter(|proposal| proposal.number == number)
-        else {
+        let Some(proposal) = proposals.front().filter(|it| it.number == number) else {
             self.forget_discarded().await;
             return None;
         };

@@ -5,12 +5,13 @@
 
 use std::sync::Arc;
 
-use edge_site::{RecordBatch, Unpacked};
+use edge_site::RecordBatch;
 
 use super::{Read, Reading};
 use crate::delivery::admission::Admission;
 use crate::hub::Hub;
-use crate::message::{Delivery, LARGE_PAYLOAD_BYTES, Message, MqttRecord};
+use crate::message::{Delivery, LARGE_PAYLOAD_BYTES, Message};
+use crate::retained::message_in;
 
 /// Starts reading at an offset of `_retained`. A large message needs the session's `admission`.
 pub(super) fn read(
@@ -40,8 +41,5 @@ fn large_message(batch: &RecordBatch, offset: i64) -> Option<Message> {
     if batch.bytes().len() <= LARGE_PAYLOAD_BYTES {
         return None;
     }
-    let unpacked = Unpacked::new(batch, offset);
-    let (_, record) = unpacked.records().next().filter(|(at, _)| *at == offset)?;
-    let message = MqttRecord::new(record.ok()?)?.message()?;
-    (message.publish.payload.len() > LARGE_PAYLOAD_BYTES).then_some(message)
+    message_in(batch, offset).filter(|it| it.publish.payload.len() > LARGE_PAYLOAD_BYTES)
 }

@@ -27,10 +27,7 @@ impl Session {
         let tables = table_bytes::<Bytes>(self.filters.capacity())
             + table_bytes::<(u16, Mark)>(self.marks.capacity());
         let texts = text_bytes(&self.client_id) + self.will_bytes + self.subscription_bytes;
-        let repeats = self
-            .repeats
-            .as_ref()
-            .map_or(0, |repeats| repeats.held_bytes());
+        let repeats = self.repeats.as_ref().map_or(0, |it| it.held_bytes());
         lists + rests.sum::<usize>() + tables + texts + self.outbox.held_bytes() + repeats
     }
 

@@ -77,6 +77,18 @@ struct Sent {
 }
 
 impl Sent {
+    fn new(pkid: u16, qos: QoS, stage: Stage, position: Option<LogPosition>) -> Sent {
+        Sent {
+            number: 0,
+            pkid,
+            qos,
+            stage,
+            overtakes: 0,
+            position,
+            lease: None,
+        }
+    }
+
     /// The message's position, unless it is a retained message, which no session reads in order.
     fn position_in_log(&self) -> Option<LogPosition> {
         self.position.filter(|at| !is_retained(*at))
@@ -216,15 +228,8 @@ impl Outbox {
         unfinished: impl Iterator<Item = u16>,
     ) {
         self.received.extend(delivered);
-        self.queue.extend(unfinished.map(|pkid| Sent {
-            number: 0,
-            pkid,
-            qos: QoS::ExactlyOnce,
-            stage: Stage::Released,
-            overtakes: 0,
-            position: None,
-            lease: None,
-        }));
+        let released = |pkid| Sent::new(pkid, QoS::ExactlyOnce, Stage::Released, None);
+        self.queue.extend(unfinished.map(released));
         self.is_behind = true;
     }
 
@@ -233,26 +238,16 @@ impl Outbox {
         self.next = Some(acknowledged.next);
         let open = acknowledged.open.iter();
         for &position in open.filter(|at| at.frame >= from && !self.received.contains(at)) {
-            self.queue.push_back(Sent {
-                number: 0,
-                pkid: packet_id(position),
-                qos: QoS::AtLeastOnce,
-                stage: Stage::Held,
-                overtakes: 0,
-                position: Some(position),
-                lease: None,
-            });
+            let pkid = packet_id(position);
+            let held = Sent::new(pkid, QoS::AtLeastOnce, Stage::Held, Some(position));
+            self.queue.push_back(held);
         }
     }
 
     /// Which messages of the log the client of a persistent session has acknowledged.
     pub(crate) fn acknowledged(&self) -> Option<Acknowledged> {
         let mut next = self.next?;
-        let mut open: Vec<_> = self
-            .queue
-            .iter()
-            .filter_map(Sent::position_in_log)
-            .collect();
+        let mut open: Vec<_> = self.positions().collect();
         open.sort_unstable();
         if let Some(&first_left_out) = open.get(OPEN_MAX) {
             next = first_left_out;
@@ -314,15 +309,8 @@ impl Outbox {
         qos: QoS,
         lease: Option<&Arc<Lease>>,
     ) -> Sending {
-        let mut sent = Sent {
-            number: 0,
-            pkid: 0,
-            qos,
-            stage: Stage::Sent,
-            overtakes: 0,
-            position,
-            lease: lease.cloned(),
-        };
+        let mut sent = Sent::new(0, qos, Stage::Sent, position);
+        sent.lease = lease.cloned();
         if self.is_persistent
             && let Some(position) = position
         {
@@ -472,7 +460,8 @@ impl Outbox {
             if Some(position) < self.next {
                 return false;
             }
-            self.next = Some(position_after(position));
+            let offset = position.offset + 1;
+            self.next = Some(LogPosition { offset, ..position });
         }
         !self.received.contains(&position)
     }
@@ -623,22 +612,22 @@ impl Outbox {
 
     /// The oldest position in the log that the client did not acknowledge.
     pub(crate) fn cursor(&self) -> Option<LogPosition> {
-        self.queue.iter().filter_map(Sent::position_in_log).min()
+        self.positions().min()
+    }
+
+    fn positions(&self) -> impl Iterator<Item = LogPosition> {
+        self.queue.iter().filter_map(Sent::position_in_log)
     }
 
     /// Frames of the log with messages that the client did not acknowledge.
     pub(crate) fn frames(&self) -> impl Iterator<Item = u64> {
-        let positions = self.queue.iter().filter_map(Sent::position_in_log);
-        positions.map(|at| at.frame)
+        self.positions().map(|at| at.frame)
     }
 
     /// Returns the client's progress. A session that is not persistent tracks only its
     /// unacknowledged messages.
     pub(crate) fn progress(&self) -> Progress {
-        let open = self
-            .queue
-            .iter()
-            .filter(|sent| sent.stage < Stage::Received);
+        let open = self.queue.iter().filter(|it| it.stage < Stage::Received);
         Progress::new(self.next, open.filter_map(Sent::position_in_log).collect())
     }
 
@@ -738,13 +727,5 @@ impl Outbox {
         if self.queue.is_empty() && self.queue.capacity() > 0 {
             self.queue = VecDeque::new();
         }
-    }
-}
-
-/// The position right after a message.
-fn position_after(position: LogPosition) -> LogPosition {
-    LogPosition {
-        offset: position.offset + 1,
-        ..position
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use edge_site::{TopicId, TopicPartition};
+use edge_site::{LogPosition, TopicId, TopicPartition};
 
 use super::outbox::{Receipt, Sending, packet_id};
 use super::*;
