@@ -97,6 +97,80 @@ fn first_readings_of_nothing_book_no_register() {
     ]);
 }
 
+#[test]
+fn wrong_readings_in_a_row_add_nothing() {
+    assert_totals(&[
+        ("0.5 0.6 0.7 655.35 655.35 0.8", 0.3),
+        ("0.5 0.6 0.7 612.34 612.34 0.8", 0.3),
+        ("12000 12100 12200 60000 60000 12300", 300.0),
+        ("12.5 12.6 12.7 900 900 0 0 12.8", 0.3),
+        ("12000 12100 12200 65535 65535 0 0 12300", 300.0),
+        ("12.5 12.6 12.7 655.35 655.35 0 0 0.1 0.2", 0.4),
+        ("0.5 0.6 0.7 612.34 612.34 0 0 0.1 0.2", 0.4),
+        ("5200 5201 52020 52030 5204 5205", 5.0),
+        ("12.5 12.6 12700 12800 12.9", 0.4),
+        ("0.25 0.5 -1 -1 -1 0.75", 0.5),
+        ("50 51 42 42 52", 2.0),
+        ("34 35 65535 33 33 33 33 33 33 33 33 33 33 36", 2.0),
+    ]);
+}
+
+#[test]
+fn a_leap_that_stands_counts_unless_it_is_an_error_value() {
+    assert_totals(&[
+        ("100 101 250 250", 150.0),
+        ("100 101 900 900 900", 800.0),
+        ("0 0 10 11000 11000 11000 0 0", 11_000.0),
+    ]);
+    let standing = |value| total(&[&[5200.0, 5201.0][..], &[value; 100]].concat());
+    assert_eq!([52_000.0, 65_535.0].map(standing), [46_800.0, 1.0]);
+}
+
+#[test]
+fn a_larger_leap_needs_more_readings() {
+    for (steps, expected) in [
+        (100.0, [2, 2, 1]),
+        (800.0, [2, 3, 1]),
+        (5000.0, [2, 7, 3]),
+        (50_000.0, [3, 24, 7]),
+    ] {
+        let needed = |(growth, end): (f64, &[f64])| {
+            let counts = |count: &u32| {
+                let leap = (0..*count).map(|at| 51.0 + steps + growth * f64::from(at));
+                total(&[&[50.0, 51.0][..], &Vec::from_iter(leap), end].concat()) > steps
+            };
+            (1..100).find(counts).unwrap()
+        };
+        let courses = [(1.0, &[][..]), (0.0, &[]), (0.0, &[0.0, 0.0])];
+        assert_eq!(courses.map(needed), expected, "{steps}");
+    }
+}
+
+#[test]
+fn a_total_may_get_as_high_again_after_zeros_and_a_register_returns() {
+    assert_totals(&[
+        ("9.9 10 0 0 0.1 10.2 10.2", 10.3),
+        ("9.9 10 0 0 0.1 10.2 10.3", 10.4),
+        ("9.9 10 0 0 0.1 10.2 0 0", 10.3),
+        ("9.999 10 0 0 0.001 0.002 0.003 10.2 10.3 10.4", 10.401),
+        ("29.181 29.182 0 0.001 29.5 29.501", 0.32),
+        ("29.182 0 0.001 29.5 29.501", 0.319),
+        ("29 29.1 29.2 0 0 0.001 29.3", 0.3),
+        ("1200 1201 800 801 802 803 804 805 806 1210", 10.0),
+    ]);
+}
+
+#[test]
+fn a_counter_goes_on_from_the_fields_that_version_0_9_has_stored() {
+    let mut counter = Counter {
+        level: Some(5201.0),
+        step: 1.0,
+        zeros: 2,
+        ..Counter::default()
+    };
+    assert_eq!([3.0, 4.0].map(|it| counter.advance(it)), [3.0, 1.0]);
+}
+
 /// The true readings of a counter, and the growth that they stand for.
 type Run = (Vec<f64>, f64);
 
@@ -193,7 +267,7 @@ fn error_value(random: &mut Rng, _: f64) -> f64 {
 /// A day that begins with a cloudburst looks like a meter that is back after zeros.
 #[test]
 fn a_rain_gauge_with_seeded_glitches_stays_near_its_true_growth() {
-    assert_near_truth(rain_gauge, error_value, [0.25, 0.04]);
+    assert_near_truth(rain_gauge, error_value, [0.12, 0.01]);
 }
 
 #[test]
