@@ -136,6 +136,8 @@ pub enum Function {
     Between,
     /// The arguments are pairs of a condition and its result, followed by the `ELSE` result.
     Case,
+    /// Marks the condition of a `WHEN` in a rule that decodes Sparkplug, and has its value.
+    OnMetrics,
     Coalesce,
     /// Like `Coalesce` with two arguments, but a missing first argument is never a fault.
     FieldOr,
@@ -267,6 +269,18 @@ impl Expr {
         }
     }
 
+    /// Whether this `WHEN` reads a metric that has no value, or an aggregate that has got none. Like
+    /// a NaN, that must not lead to a later branch, which may switch a machine on.
+    fn reads_void_metric(&self, row: &Row<'_>) -> bool {
+        let is_void = |part: &Expr| match part {
+            // Of all that a metric has, only its value can be `null`.
+            Expr::Field(path, _) => path.find(row).is_some_and(Json::is_null),
+            Expr::Aggregate(_) => part.value(row).is_null(),
+            _ => false,
+        };
+        matches!(self, Expr::Call(Function::OnMetrics, _)) && self.parts().into_iter().any(is_void)
+    }
+
     pub fn value<'a>(&'a self, row: &Row<'a>) -> Value<'a> {
         let text = |bytes: Option<&'a [u8]>| bytes.map(String::from_utf8_lossy).into();
         match self {
@@ -363,10 +377,16 @@ impl Function {
                 any([is_below, is_above].into_iter()).map(not).into()
             }
             Function::Case => {
-                let mut conditions = (0..arguments.len() - 1).step_by(2);
-                let met = conditions.find(|it| arguments[*it].truth(row) == Some(true));
-                at(met.map_or(arguments.len() - 1, |condition| condition + 1))
+                for [condition, result] in arguments.as_chunks().0 {
+                    match condition.truth(row) {
+                        Some(true) => return result.value(row),
+                        None if condition.reads_void_metric(row) => return Value::Null,
+                        _ => {}
+                    }
+                }
+                at(arguments.len() - 1)
             }
+            Function::OnMetrics => at(0),
             Function::Coalesce => {
                 let mut all = (0..arguments.len()).map(at);
                 all.find(|it| !it.is_null()).unwrap_or(Value::Null)

@@ -21,6 +21,7 @@ impl RuleConfig {
     fn compile_expanded(&self, site: &str, zone: &Zone) -> Result<Rule, Problem> {
         self.check_publishing()?;
         let mut binder = Binder::new(site, &zone.offsets);
+        binder.has_metrics = self.decodes_sparkplug();
         let mut shape = self.shape(&mut binder, zone)?;
         let (select, reduction) = if self.is_alarm() {
             let (select, reduction) = self.alarm_output(&mut binder)?;

@@ -56,8 +56,13 @@ impl RuleConfig {
             })?;
             let mut parts = texts(expr::conjuncts(&self.filter));
             parts.push(is_known(&condition.text));
+            let null = if self.decodes_sparkplug() {
+                ""
+            } else {
+                ", null"
+            };
             let reason = format!(
-                "takes its ELSE also when {} is missing, null or of another type: write {}",
+                "takes its ELSE also when {} is missing{null} or of another type: write {}",
                 field.name(),
                 where_line(&parts)
             );

@@ -1,8 +1,10 @@
 //! Binds the parsed expressions of a rule to its site, and collects what they need in order to run.
 
+use std::mem::replace;
+
 use jiff::tz::TimeZone;
 
-use super::{Affixes, Column, Expr, Fields, Value};
+use super::{Affixes, Column, Expr, Fields, Function, Value};
 
 /// What the expressions of a rule need.
 #[derive(Debug, Default)]
@@ -21,6 +23,8 @@ pub struct Needs {
 pub struct Binder {
     site: String,
     zone: TimeZone,
+    /// Whether the rule decodes Sparkplug.
+    pub has_metrics: bool,
     /// What the expressions that are bound so far need.
     pub needs: Needs,
 }
@@ -30,6 +34,7 @@ impl Binder {
         Binder {
             site: site.to_owned(),
             zone: zone.clone(),
+            has_metrics: false,
             needs: Needs::default(),
         }
     }
@@ -38,6 +43,13 @@ impl Binder {
     pub fn bind(&mut self, expr: &mut Expr) {
         match expr {
             Expr::Field(path, bit) => *bit = self.needs.fields.add(path),
+            Expr::Call(Function::Case, arguments) if self.has_metrics => {
+                arguments.iter_mut().for_each(|it| self.bind(it));
+                for [condition, _] in arguments.as_chunks_mut().0 {
+                    let bare = replace(condition, Expr::Literal(Value::Null));
+                    *condition = Expr::Call(Function::OnMetrics, vec![bare]);
+                }
+            }
             Expr::Call(_, arguments) => arguments.iter_mut().for_each(|it| self.bind(it)),
             Expr::Latest(arguments, _) => {
                 arguments.iter_mut().for_each(|it| self.bind(it));

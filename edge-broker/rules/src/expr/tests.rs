@@ -384,3 +384,41 @@ fn seconds_since_1970_have_no_hour_and_no_weekday() {
         assert!(row.noted().has_early_time && row.noted().mistyped == 0);
     }
 }
+
+#[test]
+fn a_metric_without_a_value_reaches_no_later_branch_unless_the_rule_asks_for_it() {
+    let item = serde_json::json!({ "name": "Temp", "value": null, "quality": 0 });
+    let row = Row {
+        item: Some(&item),
+        aggregates: &[Value::Null],
+        ..Row::default()
+    };
+    let result = |first: &str| {
+        let window_s = if first.contains("avg") { 60 } else { 0 };
+        let config = crate::RuleConfig {
+            decode: "sparkplug".into(),
+            each: "payload.metrics".into(),
+            select: format!("CASE WHEN {first} THEN 'OFF' WHEN TRUE THEN 'ON' END AS v"),
+            window_s,
+            ..crate::RuleConfig::default()
+        };
+        let select = config.compile().unwrap().select.unwrap();
+        select.fields[0]
+            .1
+            .value(&row)
+            .into_text()
+            .map(Cow::into_owned)
+    };
+    for (first, expected) in [
+        ("item.value > 20", None),
+        ("NOT item.value + 1 BETWEEN 0 AND 20", None),
+        ("avg(item.value) > 20", None),
+        ("item.value IS NULL OR item.value > 20", Some("OFF")),
+        ("item.value > 20 OR item.quality = 0", Some("OFF")),
+        ("coalesce(item.value, 99) > 20", Some("OFF")),
+        ("item.name = 'Flow' AND item.value > 20", Some("ON")),
+        ("item.historical", Some("ON")),
+    ] {
+        assert_eq!(result(first).as_deref(), expected, "{first}");
+    }
+}
