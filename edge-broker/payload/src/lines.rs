@@ -33,14 +33,23 @@ pub struct Point<'t> {
 }
 
 impl Point<'_> {
-    /// Whether this is a text such as `temp=21.5C hum=40`. As a line, it would have a new
-    /// measurement for each reading.
+    /// Whether this is a text such as `temp=21.5C hum=40` or `state=ON temp=21.5`. As a line, it
+    /// would have a new measurement for each reading.
     fn is_pairs(&self) -> bool {
         let value = self.measurement.split_once('=').map(|it| it.1);
-        let digits = value.map(|it| it.trim_start_matches(['+', '-', '.']));
-        self.timestamp.is_none()
-            && digits.is_some_and(|it| it.starts_with(|first: char| first.is_ascii_digit()))
+        self.timestamp.is_none() && value.is_some_and(is_value)
     }
+}
+
+/// Whether a word is what a sensor reports, which a part of a name is not. A number may have a
+/// unit, and a sensor that has failed may send nothing.
+fn is_value(word: &str) -> bool {
+    let digits = word.trim_start_matches(['+', '-', '.']);
+    matches!(word, "" | "null")
+        || word.starts_with('"')
+        || digits.starts_with(|first: char| first.is_ascii_digit())
+        || Scalar::of_digits(word).is_some()
+        || Scalar::Text(word.into()).reading().is_some()
 }
 
 impl<'p> Lines<'p> {
