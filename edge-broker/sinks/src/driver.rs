@@ -17,7 +17,7 @@ use uplink::http::Closes;
 use uplink::{Alarm, Ms, Shell, UplinkStatus, leadership};
 
 use crate::LinkSettings;
-use crate::schedule::{Limits, Schedule};
+use crate::schedule::{Limits, Part, Schedule};
 use crate::source::Source;
 
 /// How long a stopping uplink waits for the response to a request in flight.
@@ -223,8 +223,8 @@ impl Sink {
     }
 
     /// Reports the forwarded offsets to the cursor. Losses are counted first, so that a durable
-    /// cursor is never past an uncounted loss.
-    pub fn record_progress(&self) {
+    /// cursor is never past an uncounted loss. Returns the parts that it has passed.
+    pub fn record_progress(&self) -> Vec<Part> {
         let parts = self.schedule().take_progress();
         for part in &parts {
             let topic = Some(part.span.tp.topic);
@@ -236,6 +236,7 @@ impl Sink {
             self.shell.cursor.record_progress(marks.collect());
             self.shell.record_link();
         }
+        parts
     }
 
     pub fn count_perhaps_twice(&self, records: u64, cause: &'static str) {

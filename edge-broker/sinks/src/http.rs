@@ -35,7 +35,7 @@ use self::poster::{Action, Answer, Batch, Poster, ReadRequest};
 pub use self::secrets::{webhook_path, without_webhook_path};
 use self::server::Server;
 pub use self::server::check;
-use crate::schedule::{Fault, FaultKind, Limits};
+use crate::schedule::{Fault, FaultKind, Limits, Part};
 use crate::source::INLINE_BYTES_MAX;
 use crate::{Context, Sink};
 
@@ -96,7 +96,9 @@ impl Http {
                 }
                 Action::Wait(until) => sink.wait(until, Some(&self.server.closes)).await,
             }
-            sink.record_progress();
+            for part in sink.record_progress() {
+                lock(&self.omissions).count(part.flaws);
+            }
             smol::future::yield_now().await;
         }
     }
@@ -141,8 +143,9 @@ impl Http {
             builder.begin(span.tp);
             (builder, part) = (self.sink.source.read(span, request.awaits_clock, builder)).await;
             self.sink.shell.gate.pass(span.tp).await;
+            let flaws = builder.take_flaws();
             match part {
-                Ok(part) if part.next > span.from => batch.parts.push(part),
+                Ok(part) if part.next > span.from => batch.parts.push(Part { flaws, ..part }),
                 Ok(_) => {}
                 Err(unread) => batch.unread.push((span.tp, unread)),
             }

@@ -72,6 +72,16 @@ pub(crate) struct Part {
     pub undecodable: u64,
     /// The number of records skipped because they have no fields for InfluxDB, for the ledger.
     pub without_fields: u64,
+    pub flaws: Flaws,
+}
+
+/// What InfluxDB does not get of the records that it is sent, for the status.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Flaws {
+    /// The number of messages from which fields were omitted because of a limit.
+    pub shortened: u64,
+    /// The number of lines in payloads of line protocol that could not be parsed.
+    pub bad_lines: u64,
 }
 
 /// The reason why a span was not read.
@@ -211,6 +221,7 @@ impl Part {
             bytes: 0,
             undecodable: 0,
             without_fields: 0,
+            flaws: Flaws::default(),
         }
     }
 }

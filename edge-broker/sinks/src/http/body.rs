@@ -14,6 +14,7 @@ use super::config::{Format, HttpSettings};
 use super::influx::{self, Outcome, Written};
 use super::omissions::Omissions;
 use crate::line::{self, Coordinates};
+use crate::schedule::Flaws;
 use crate::source::{Encoder, Pushed};
 
 /// Sensor data is so repetitive that the fastest level achieves most of the possible compression.
@@ -51,6 +52,7 @@ pub(super) struct Builder {
     latest_ms: i64,
     mqtt_topic: Option<String>,
     omissions: Omissions,
+    flaws: Flaws,
     is_full: bool,
 }
 
@@ -96,6 +98,7 @@ impl Builder {
             latest_ms: i64::MIN,
             mqtt_topic: None,
             omissions: Omissions::default(),
+            flaws: Flaws::default(),
             is_full: false,
         }
     }
@@ -115,6 +118,11 @@ impl Builder {
 
     pub fn omissions(&self) -> &Omissions {
         &self.omissions
+    }
+
+    /// The flaws of the records that were added since the last call.
+    pub fn take_flaws(&mut self) -> Flaws {
+        std::mem::take(&mut self.flaws)
     }
 
     pub fn finish(mut self) -> Body {
@@ -220,8 +228,11 @@ impl Encoder for Builder {
         self.records += 1;
         self.latest_ms = self.latest_ms.max(coordinates.timestamp_ms);
         self.omissions.has_fields = true;
-        self.omissions.shortened += u64::from(written == Written::Shortened);
-        self.omissions.add_bad_lines(bad_lines, topic);
+        self.flaws.shortened += u64::from(written == Written::Shortened);
+        self.flaws.bad_lines += bad_lines;
+        if bad_lines > 0 {
+            self.omissions.bad_topic = topic.into();
+        }
         Pushed::Taken(self.out.len() - before)
     }
 }

@@ -4,6 +4,8 @@ use alarm_codes::AlarmCode;
 use host::table::counted;
 use uplink::{Alarm, quote};
 
+use crate::schedule::Flaws;
+
 /// The status names this many of the topics whose messages had no field.
 const TOPICS_MAX: usize = 5;
 
@@ -11,12 +13,9 @@ const TOPICS_MAX: usize = 5;
 pub(super) struct Omissions {
     /// Whether any message has had a field.
     pub has_fields: bool,
-    /// The number of messages from which fields were omitted because of a limit.
-    pub shortened: u64,
-    /// The number of lines in payloads of line protocol that could not be parsed.
-    bad_lines: u64,
-    /// The topic of the last such line.
-    bad_topic: Box<[u8]>,
+    flaws: Flaws,
+    /// The topic of the last bad line.
+    pub bad_topic: Box<[u8]>,
     /// The first topics with a message that had no field, and one more if there are further ones.
     topics: Vec<Box<[u8]>>,
 }
@@ -28,31 +27,32 @@ impl Omissions {
         }
     }
 
-    pub fn add_bad_lines(&mut self, count: u64, topic: &[u8]) {
-        if count > 0 {
-            self.bad_lines += count;
-            self.bad_topic = topic.into();
-        }
+    /// Counts the flaws of records that the cursor has passed. That happens once for each.
+    pub fn count(&mut self, flaws: Flaws) {
+        self.flaws.shortened += flaws.shortened;
+        self.flaws.bad_lines += flaws.bad_lines;
     }
 
+    /// Takes over the topics of a read, whose records may yet be read again.
     pub fn add(&mut self, more: &Omissions) {
-        self.add_bad_lines(more.bad_lines, &more.bad_topic);
+        if !more.bad_topic.is_empty() {
+            self.bad_topic.clone_from(&more.bad_topic);
+        }
         self.has_fields |= more.has_fields;
-        self.shortened += more.shortened;
         (more.topics.iter()).for_each(|topic| self.add_without_fields(topic));
     }
 
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        if self.shortened > 0 {
-            let messages = counted(self.shortened, "message");
+        if self.flaws.shortened > 0 {
+            let messages = counted(self.flaws.shortened, "message");
             notes.push(format!(
                 "{messages} had a name of over 256 bytes or over 4 MiB of fields, and went without \
                  those"
             ));
         }
-        if self.bad_lines > 0 {
-            let lines = counted(self.bad_lines, "bad line");
+        if self.flaws.bad_lines > 0 {
+            let lines = counted(self.flaws.bad_lines, "bad line");
             let topic = quote(&String::from_utf8_lossy(&self.bad_topic));
             notes.push(format!(
                 "left out {lines} of line protocol, the last on {topic}"
