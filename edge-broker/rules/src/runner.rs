@@ -7,6 +7,7 @@
 mod age;
 mod dates;
 mod keeper;
+mod old_alarms;
 mod retained;
 mod run;
 mod stored;

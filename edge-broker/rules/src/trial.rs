@@ -1,5 +1,6 @@
 //! Dry-runs a rule on stored messages, without writing anything.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use edge_site::{Now, ReadError, Topic, headers};
@@ -7,7 +8,7 @@ use history::History;
 use routes::{Publisher, Routes};
 use serde::{Deserialize, Serialize};
 
-use crate::engine::{Counts, Engine, Rule, header, own_time_ms};
+use crate::engine::{Counts, Engine, Rule, Step, header, own_time_ms};
 use crate::input::{Needs, Source};
 use crate::review::Review;
 use crate::{RuleConfig, Zone};
@@ -95,7 +96,23 @@ impl Context<'_> {
     ) -> Result<Trial, ReadError> {
         let topic = self.history.site().topics().get(from).cloned();
         let topic = topic.ok_or(ReadError::UnknownTopic)?;
-        let (starts, ends) = self.ranges(&topic, scope.since_ms).await?;
+        let ranges = self.ranges(&topic, scope.since_ms).await?;
+        let mut trial = Trial::default();
+        let mut take = |step| trial.take(&step, scope.samples);
+        self.replay(rule, (topic, &ranges), &mut take, progress)
+            .await?;
+        Ok(trial)
+    }
+
+    /// Runs a rule on a range of each partition, and passes its steps to `take`.
+    pub async fn replay(
+        &self,
+        rule: Rule,
+        (topic, ranges): (Arc<Topic>, &[Range<i64>]),
+        take: &mut (dyn FnMut(Step) + Send),
+        progress: &(dyn Fn(u64) + Sync),
+    ) -> Result<(), ReadError> {
+        let (starts, ends): (Vec<_>, Vec<_>) = ranges.iter().map(|it| (it.start, it.end)).unzip();
         let left = |next: &[i64]| -> i64 {
             let each = ends.iter().zip(next).map(|(end, next)| (end - next).max(0));
             each.sum()
@@ -107,63 +124,60 @@ impl Context<'_> {
         if needs_births {
             source.load_births(&mut engine).await?;
         }
-        let mut trial = Trial::default();
+        let mut drain = |engine: &mut Engine| {
+            while let Some(step) = engine.poll_step(true) {
+                take(step);
+            }
+        };
         for group in source.groups(0..partitions) {
             while source.is_before(&group, &ends)
                 && let Some(read) = source.read(self.routes.clone(), &group).await?
             {
                 (engine, _) = source.feed(read, Now::default(), engine).await;
-                trial.take(&mut engine, scope.samples);
+                drain(&mut engine);
                 progress((100 - left(&source.next) * 100 / total) as u64);
             }
             engine.advance_trial(base::wall_ms());
             engine.handle_end();
-            trial.take(&mut engine, scope.samples);
+            drain(&mut engine);
         }
-        Ok(trial)
+        Ok(())
     }
 
-    /// Returns the start and end offset of each partition's records from `since_ms` on.
-    async fn ranges(
-        &self,
-        topic: &Topic,
-        since_ms: i64,
-    ) -> Result<(Vec<i64>, Vec<i64>), ReadError> {
-        let (site, mut starts, mut ends) = (self.history.site(), Vec::new(), Vec::new());
+    /// Returns the offsets of each partition's records from `since_ms` on.
+    async fn ranges(&self, topic: &Topic, since_ms: i64) -> Result<Vec<Range<i64>>, ReadError> {
+        let (site, mut ranges) = (self.history.site(), Vec::new());
         for tp in (0..topic.partitions).map(|partition| topic.partition(partition)) {
             let end = site.marks(tp).map_or(0, |marks| marks.stable_end);
             let from = site.offset_for_timestamp(tp, since_ms).await?;
-            starts.push(from.unwrap_or(end).min(end));
-            ends.push(end);
+            ranges.push(from.unwrap_or(end).min(end)..end);
         }
-        Ok((starts, ends))
+        Ok(ranges)
     }
 }
 
 impl Trial {
-    /// Drains the engine's steps into the counters and samples.
-    fn take(&mut self, engine: &mut Engine, samples: usize) {
+    /// Adds a step to the counters and samples.
+    fn take(&mut self, step: &Step, samples: usize) {
         let text = |bytes: &[u8]| {
             String::from_utf8_lossy(&bytes[..bytes.len().min(SAMPLE_BYTES_MAX)]).into_owned()
         };
-        while let Some(step) = engine.poll_step(true) {
-            self.counts += &step.counts;
-            let wanted = samples.min(SAMPLES_MAX) - self.output.len();
-            self.output
-                .extend(step.records.iter().take(wanted).map(|(_, record)| Sample {
-                    timestamp_ms: own_time_ms(record).unwrap_or(record.timestamp_ms),
-                    key: record.key.as_deref().map(text),
-                    payload: record.value.as_deref().map(text),
-                    mqtt_topic: header(record, headers::TOPIC).map(text),
-                }));
-            for message in step.messages.iter().take(wanted) {
-                self.output.push(Sample {
-                    timestamp_ms: message.own_time_ms.unwrap_or(message.timestamp_ms),
-                    key: None,
-                    payload: Some(text(&message.payload)),
-                    mqtt_topic: Some(text(&message.topic)),
-                });
-            }
+        self.counts += &step.counts;
+        let wanted = samples.min(SAMPLES_MAX) - self.output.len();
+        self.output
+            .extend(step.records.iter().take(wanted).map(|(_, record)| Sample {
+                timestamp_ms: own_time_ms(record).unwrap_or(record.timestamp_ms),
+                key: record.key.as_deref().map(text),
+                payload: record.value.as_deref().map(text),
+                mqtt_topic: header(record, headers::TOPIC).map(text),
+            }));
+        for message in step.messages.iter().take(wanted) {
+            self.output.push(Sample {
+                timestamp_ms: message.own_time_ms.unwrap_or(message.timestamp_ms),
+                key: None,
+                payload: Some(text(&message.payload)),
+                mqtt_topic: Some(text(&message.topic)),
+            });
         }
     }
 }

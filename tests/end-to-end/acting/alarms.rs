@@ -2,7 +2,8 @@
 
 use test_support::bridged::{Subscriber, retained};
 use test_support::gateway::Setup;
-use test_support::needs_uptime;
+use test_support::raw_kafka::topics::deleting_records;
+use test_support::{needs_uptime, scratch};
 
 use super::{Machine, await_note, feed, rule, stored};
 
@@ -46,6 +47,38 @@ fn alarm_wins_over_clear_and_each_element_has_its_own_topic() {
     assert_eq!(
         stored(&gateway, "alarm/hot/"),
         ["Freezer %232 true", "b true", "b false"]
+    );
+}
+
+#[test]
+fn an_edit_of_the_key_clears_no_raised_alarm_whose_key_may_be_the_same() {
+    let folder = scratch();
+    let start = |key: &str| {
+        let config = format!("{HOT}key = '{key}'");
+        Setup::on(folder.path()).config(&config).start()
+    };
+    let gateway = start("payload.id");
+    let readings = [
+        ("gone", 90),
+        ("cold", 20),
+        ("same", 90),
+        ("calm", 20),
+        ("Other", 90),
+    ];
+    for (id, t) in readings {
+        feed(&gateway, &[&format!(r#"oven/all {{"id":"{id}","t":{t}}}"#)]);
+    }
+    // The first two sensors have been silent for longer than retention.
+    gateway.kafka().ask(2, &deleting_records("mqtt", 4));
+    gateway.kill9();
+    let gateway = start("lower(payload.id)");
+    feed(&gateway, &[r#"oven/all {"id":"Other","t":90}"#]);
+    let mut alarms = retained(gateway.mqtt(), "alarm/#");
+    alarms.sort();
+    let expected = ["calm false", "gone true", "other true", "same true"];
+    assert_eq!(
+        alarms,
+        expected.map(|it| format!("alarm/hot/{it} (retained)"))
     );
 }
 

@@ -19,7 +19,26 @@ impl RuleConfig {
         self
     }
 
-    /// If this is an alarm whose MQTT topics name keys that the `next` configuration does not have,
+    pub(crate) fn has_metric_key(&self) -> bool {
+        self.key == METRIC_KEY
+    }
+
+    /// This alarm with a condition that any reading meets at once, so that it shows its topics.
+    pub(crate) fn raised_by_any(&self) -> RuleConfig {
+        let alarm = if self.silence_s > 0 {
+            "silent OR TRUE"
+        } else {
+            "TRUE"
+        };
+        RuleConfig {
+            alarm: alarm.to_owned(),
+            clear: String::new(),
+            hold_s: 0,
+            ..self.clone()
+        }
+    }
+
+    /// If this is an alarm whose MQTT topics name keys that the `next` configuration may not have,
     /// returns how these topics begin.
     pub(crate) fn alarms_left_by(&self, next: &RuleConfig) -> Option<String> {
         if !self.is_alarm() || self.key.trim() == next.key.trim() {

@@ -11,17 +11,14 @@ use std::time::{Duration, Instant};
 
 use base::{lock, wall_ms};
 use edge_site::{
-    Cursor, CursorWatch, LossCause, Now, PartitionPlan, Priority, ReadError, RulePlace, Site, Topic,
+    Cursor, CursorWatch, LossCause, Now, PartitionPlan, Priority, RulePlace, Site, Topic,
 };
-use history::{Filter, Found};
-use kafka_wire::Bytes;
-use routes::RULE_SENDER_PREFIX;
 use smol::Timer;
 use smol::future::FutureExt;
 
 use super::dates::{self, Dates};
 use super::writer::Writer;
-use super::{Interruption, Shared, age};
+use super::{Interruption, Shared, age, old_alarms};
 use crate::engine::Engine;
 use crate::input::{Needs, Source};
 use crate::{RuleConfig, cursor_name};
@@ -189,30 +186,14 @@ impl<'a> Run<'a> {
 
     /// Clears the alarms under the keys of the previous configuration, which nothing would end.
     async fn clear_old_alarms(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
-        let config = &self.shared.config;
-        let Some(prefix) = self.writer.earlier_config().alarms_left_by(config) else {
-            return Ok(());
-        };
-        let sender = format!("{RULE_SENDER_PREFIX}{}", config.name);
-        let own_topic = move |found: &Found<'_>| {
-            let view = found.view;
-            let is_own = view.is_published_by_rule() && view.sender() == Some(sender.as_bytes());
-            let inputs = || Vec::from_iter(view.input_topics().map(<[u8]>::to_vec));
-            (is_own && !found.payload().is_empty()).then(|| (found.mqtt_topic().to_vec(), inputs()))
-        };
-        let stopping = |_| ReadError::Stopping;
-        let snapshot = self.shared.history.snapshot().await.map_err(stopping)?;
-        let filter = Filter::new(move |topic| topic.starts_with(prefix.as_bytes()));
-        let mut values = snapshot.last_values(filter, Bytes::new());
-        while !values.is_done() {
-            let topics = values.next(own_topic.clone()).await.map_err(stopping)?;
-            self.set_clock(engine);
-            for (topic, inputs) in topics {
-                engine.clear_retained(&topic, &inputs);
-            }
-            self.store_steps(engine, true).await?;
+        let earlier = self.writer.earlier_config();
+        let abandoned = Box::pin(old_alarms::abandoned(self.shared, &self.from, &earlier)).await?;
+        self.set_clock(engine);
+        for alarm in abandoned {
+            engine.clear_retained(&alarm.topic, &alarm.inputs);
+            self.store_steps(engine, false).await?;
         }
-        Ok(())
+        self.store_steps(engine, true).await
     }
 
     /// Gives a rule that begins to decode a topic the births from before its first message.
