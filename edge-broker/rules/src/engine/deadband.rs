@@ -7,10 +7,11 @@ use std::collections::HashMap;
 use std::hash::Hasher;
 use std::sync::LazyLock;
 
-use routes::check_own_time;
+use routes::{Partial, check_own_time};
 use siphasher::sip128::{Hasher128, SipHasher13};
 
 use super::key_of;
+use super::outlet::Dating;
 use super::steps::{Step, Steps};
 use crate::expr::{Expr, Function, Row, Value};
 
@@ -223,14 +224,24 @@ impl Deadband {
         }
     }
 
-    /// Encodes the current fields, to be stored with a pending output.
-    pub fn snapshot(&self) -> Vec<u8> {
-        self.current(0).encode()
+    /// Encodes the current fields, to be stored with a pending output. The timestamp is the output's
+    /// own time or 0, and one more byte at the end marks it as partial.
+    pub fn snapshot(&self, dating: Dating) -> Vec<u8> {
+        let mut snapshot = self.current(dating.own_time_ms.unwrap_or(0)).encode();
+        snapshot.extend(dating.partial.map(|_| 1));
+        snapshot
     }
 
-    /// Makes the fields of a snapshot the current ones.
-    pub fn read_snapshot(&mut self, snapshot: &[u8]) {
-        self.fields = Written::decode(snapshot).unwrap_or_default().fields.into();
+    /// Makes the fields of a snapshot the current ones, and returns the dating of its output.
+    pub fn read_snapshot(&mut self, snapshot: &[u8]) -> Dating {
+        let written = Written::decode(snapshot).unwrap_or_default();
+        let is_partial = snapshot.len() > written.encode().len();
+        self.fields = written.fields.into();
+        Dating {
+            age_ms: 0,
+            own_time_ms: Some(written.timestamp_ms).filter(|ms| *ms != 0),
+            partial: is_partial.then_some(Partial::Incomplete),
+        }
     }
 
     pub fn is_near_snapshot(&self, snapshot: &[u8]) -> bool {

@@ -254,6 +254,7 @@ impl Message<'_> {
         let reading = Reading {
             now: self.now,
             partition: self.partition,
+            is_spooled: self.newest.spool_clock_behind_ms.is_some(),
             view: self.view,
             row: &Row {
                 output_topic,

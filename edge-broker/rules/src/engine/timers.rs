@@ -10,7 +10,7 @@ use edge_site::Now;
 
 use super::causes::Cause;
 use super::deadband::{Comparison, Deadband, KeyHash};
-use super::outlet::{Content, Dating, Outlet};
+use super::outlet::{Content, Outlet};
 use super::steps::{Step, Steps};
 
 const CONTENT_BYTES_MAX: usize = 1024;
@@ -174,7 +174,7 @@ impl Timers {
         &mut self,
         key: KeyHash,
         outlet: &Outlet,
-        deadband: Option<&mut Deadband>,
+        mut deadband: Option<&mut Deadband>,
         steps: &mut Steps,
     ) {
         let (mut step, now_ms) = (Step::default(), outlet.clock.wall_ms);
@@ -185,9 +185,9 @@ impl Timers {
             .and_then(Timer::decode)
             .ok_or(Cause::NoPayload)
             .and_then(|(content, snapshot)| {
-                let message = outlet.message(content, inputs, Dating::default(), &step)?;
+                let dating = deadband.as_mut().map(|it| it.read_snapshot(snapshot));
+                let message = outlet.message(content, inputs, dating.unwrap_or_default(), &step)?;
                 if let Some(deadband) = deadband {
-                    deadband.read_snapshot(snapshot);
                     if deadband.compare(key, now_ms) != Comparison::Different {
                         return Ok(());
                     }

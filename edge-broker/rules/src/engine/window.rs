@@ -51,6 +51,8 @@ pub struct Settings {
 pub struct Reading<'r> {
     pub now: Now,
     pub partition: u32,
+    /// Whether it has waited in a spool, and so may have arrived long before the newest one.
+    pub is_spooled: bool,
     pub view: &'r View<'r>,
     pub row: &'r Row<'r>,
 }

@@ -65,7 +65,7 @@ impl Message<'_> {
         if let Some(deadband) = &mut self.deadband {
             deadband.read(key, &row);
         }
-        self.postpone(key, &row)
+        self.postpone(key, &row, Dating::default())
     }
 
     /// Aggregates, suppresses, postpones or publishes a selected row.
@@ -102,6 +102,12 @@ impl Message<'_> {
         }
         let windows_ms = self.view.rule().map_or(0, |_| outlet.clock.windows_ms);
         let created_ms = row.timestamp_ms.saturating_add(windows_ms);
+        let start_ms = outlet.plausible_ms(row.timestamp_ms);
+        let dating = Dating {
+            age_ms: 0,
+            own_time_ms: row.own_time_ms.or(start_ms.filter(|_| windows_ms > 0)),
+            partial: self.partial(),
+        };
         match (
             outlet.age_ms(self.partition, self.view.record.offset, created_ms),
             comparison,
@@ -112,15 +118,10 @@ impl Message<'_> {
                     deadband.refresh(key, row.timestamp_ms, self.step);
                 }
             }
-            (_, Comparison::Different) if holds => self.postpone(key, row)?,
+            (_, Comparison::Different) if holds => self.postpone(key, row, dating)?,
             (Some(age_ms), _) => {
                 let [topic, payload, via] = &self.content(row)?;
-                let start_ms = outlet.plausible_ms(row.timestamp_ms);
-                let dating = Dating {
-                    age_ms,
-                    own_time_ms: row.own_time_ms.or(start_ms.filter(|_| windows_ms > 0)),
-                    partial: self.partial(),
-                };
+                let dating = Dating { age_ms, ..dating };
                 let inputs = self.view.covered_by().collect();
                 let message = outlet.message([topic, payload, via], inputs, dating, self.step)?;
                 if let Some(deadband) = &mut self.deadband {
@@ -183,12 +184,12 @@ impl Message<'_> {
     }
 
     /// Stores the output of a row as the pending output of its key, and starts the timer.
-    fn postpone(&mut self, key: KeyHash, row: &Row<'_>) -> Result<(), Cause> {
+    fn postpone(&mut self, key: KeyHash, row: &Row<'_>, dating: Dating) -> Result<(), Cause> {
         let [topic, payload, via] = &self.content(row)?;
         let snapshot = self
             .deadband
             .as_ref()
-            .map_or(Vec::new(), |it| it.snapshot());
+            .map_or(Vec::new(), |it| it.snapshot(dating));
         let pending = ([&topic[..], payload, via], &snapshot[..]);
         let input_topic = row.topic.unwrap_or_default();
         let mut inputs = guarding_inputs(topic, self.view.covered_by().collect());

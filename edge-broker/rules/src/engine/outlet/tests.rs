@@ -54,6 +54,16 @@ fn readings(all: &[(&'static str, i64, u32)]) -> Vec<Record> {
 }
 
 fn run(config: &RuleConfig, records: &[Record], windows_ms: i64) -> Step {
+    run_with_spool(config, records, windows_ms, records.len())
+}
+
+/// The records from the position `spooled` on come from a spool.
+fn run_with_spool(
+    config: &RuleConfig,
+    records: &[Record],
+    windows_ms: i64,
+    spooled: usize,
+) -> Step {
     let publisher: Arc<dyn Publisher> = Arc::new(Unlimited);
     let mut engine = Engine::with_publisher(config.compile().unwrap(), &publisher);
     engine.set_clock(Clock {
@@ -65,7 +75,8 @@ fn run(config: &RuleConfig, records: &[Record], windows_ms: i64) -> Step {
     for record in records {
         builder.push(record);
     }
-    for (_, record) in Unpacked::new(&builder.build(0, 0), 0).records() {
+    for (at, record) in Unpacked::new(&builder.build(0, 0), 0).records() {
+        engine.set_spool_clock((at as usize >= spooled).then_some(0));
         let input = Input {
             now: NOW,
             ..Input::default()
@@ -74,6 +85,7 @@ fn run(config: &RuleConfig, records: &[Record], windows_ms: i64) -> Step {
     }
     let mono_ms = 3_600_000;
     engine.handle_time(Now { mono_ms, ..NOW }, |_| true);
+    engine.handle_timers(mono_ms);
     engine.poll_step(true).unwrap()
 }
 
@@ -137,9 +149,31 @@ fn a_reading_with_an_own_time_in_the_future_makes_no_punctual_one_late() {
         ..bare(peaks(), "max(payload)")
     };
     let input = readings(&[("a", 0, 95), ("a", 1, 21)]);
-    let step = run(&config, &input, 0);
-    let punctual = step.messages.iter().find(|it| it.payload == "21");
-    assert!(punctual.unwrap().retain);
+    let expected = ["peak/a 740 95 Incomplete", "peak/a 0 21 Incomplete"];
+    assert_eq!(shown(&run(&config, &input, 0)), expected);
+}
+
+#[test]
+fn an_old_reading_of_a_fast_clock_is_late() {
+    let config = RuleConfig {
+        timestamp: "timestamp + CASE WHEN payload = 95 THEN 60000 ELSE -600000 END".into(),
+        ..bare(peaks(), "max(payload)")
+    };
+    let input = readings(&[("a", 0, 95), ("a", 1, 21)]);
+    let expected = ["peak/a -600 21 Late unretained", "peak/a 60 95"];
+    assert_eq!(shown(&run(&config, &input, 0)), expected);
+}
+
+#[test]
+fn a_reading_that_has_arrived_hours_earlier_is_late_only_from_a_spool() {
+    let config = RuleConfig {
+        timestamp: "timestamp + 1".into(),
+        ..bare(peaks(), "max(payload)")
+    };
+    let input = readings(&[("a", 0, 95), ("a", -7200, 21)]);
+    let expected = ["peak/a -7200 21 Late unretained", "peak/a 0 95"];
+    assert_eq!(shown(&run_with_spool(&config, &input, 0, 1)), expected);
+    assert!(run(&config, &input, 0).messages.iter().all(|it| it.retain));
 }
 
 #[test]
@@ -212,4 +246,22 @@ fn a_second_rule_publishes_rows_with_their_times_and_marks() {
     assert_eq!(shown(&run(&config, &rows, 10_000)), expected);
     config.deadband = vec!["payload.peak = 5".into()];
     assert_eq!(shown(&run(&config, &rows, 10_000)), expected[..1]);
+}
+
+#[test]
+fn a_held_output_has_the_time_and_the_mark_of_the_row_with_which_it_began() {
+    let input = readings(&[("a", 13, 95), ("a", 25, 96)]);
+    let rows = run(&peaks(), &input, 0).records.into_iter();
+    let mut rows = Vec::from_iter(rows.map(|(_, row)| row));
+    let config = RuleConfig {
+        deadband: vec!["payload.peak = 5".into()],
+        hold_s: 60,
+        ..bare(RuleConfig::default(), "payload.peak")
+    };
+    assert_eq!(shown(&run(&config, &rows, 10_000)), ["peak/a 10 95"]);
+    rows[0].headers.push(Partial::Incomplete.header());
+    assert_eq!(
+        shown(&run(&config, &rows, 10_000)),
+        ["peak/a 10 95 Incomplete"]
+    );
 }

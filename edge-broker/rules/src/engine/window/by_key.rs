@@ -16,7 +16,7 @@ use std::hash::Hasher;
 use edge_site::state::INCARNATION_JUMP;
 use edge_site::{Now, headers};
 use history::{Counter, Evidence};
-use routes::{Implausible, check_own_time, own_time_header};
+use routes::{check_own_time, own_time_header};
 use serde::{Deserialize, Serialize};
 use siphasher::sip128::{Hasher128, SipHasher13};
 
@@ -91,6 +91,7 @@ impl Windows for ByKey {
         };
         if let Some((extent, key, mut group)) = Group::decode(&mut rest) {
             group.stored_to = None;
+            track.clock = DeviceClock::after(extent.last_ms);
             let window = Window {
                 extent,
                 key: key.to_vec(),
@@ -138,15 +139,12 @@ impl Windows for ByKey {
             return false;
         }
         let period = self.settings.periods.around(time_ms);
-        let arrival_ms = reading.row.timestamp_ms;
         let track = self.tracks.entry(hash).or_default();
-        if (track.clock).handle_reading(track.newest_ms, time_ms, arrival_ms) {
-            self.follow_stragglers(hash, step);
-        }
+        let has_gone_back =
+            (track.clock).handle_reading(track.newest_ms, reading, &self.settings.periods);
+        let is_reopened = has_gone_back && !self.follow_stragglers(hash, period.start, step);
         let track = self.tracks.entry(hash).or_default();
-        // A time that is far ahead was set by a clock which has been corrected since.
-        let is_ahead = |ms| check_own_time(ms, arrival_ms) == Err(Implausible::Ahead);
-        let newest_ms = track.newest_ms.filter(|ms| !is_ahead(*ms));
+        let newest_ms = track.newest_ms;
         let is_in_order = newest_ms <= Some(time_ms);
         track.newest_ms = newest_ms.max(Some(time_ms));
         addition.count(
@@ -162,7 +160,7 @@ impl Windows for ByKey {
         }
         self.tracks.entry(hash).or_default().is_for_stragglers = is_straggler;
         let mut window = self.take_window(hash).unwrap_or_else(|| {
-            let has_had_row = newest_ms >= Some(period.start);
+            let has_had_row = is_reopened || newest_ms >= Some(period.start);
             Window::new(&self.settings, reading, (period.start, has_had_row))
         });
         window.add(&self.settings, reading, addition);
@@ -300,8 +298,7 @@ impl ByKey {
         let next = self.next.get(&extent.partition).copied().unwrap_or(0);
         extent.is_partial |= next - extent.first >= INCARNATION_JUMP;
         let is_straggler = (self.tracks.get(&hash)).is_some_and(|it| it.is_for_stragglers);
-        let is_late = is_straggler && !self.is_behind_future(hash, &extent);
-        let mut row = self.settings.row((extent, is_late), &key, &group);
+        let mut row = self.settings.row((extent, is_straggler), &key, &group);
         if self.has_own_times && check_own_time(extent.start_ms, extent.last_ms).is_ok() {
             row.timestamp_ms = extent.last_ms;
             row.headers.push(own_time_header(extent.start_ms));
@@ -315,29 +312,22 @@ impl ByKey {
         step.remember(hash, self.encode(hash, None));
     }
 
-    /// Whether the key of a window of stragglers has gone on only to a time in the future.
-    fn is_behind_future(&self, hash: KeyHash, extent: &Extent) -> bool {
-        let Some(track) = self.tracks.get(&hash.map(|byte| !byte)) else {
-            return false;
-        };
-        let present_ms = track.clock.newest_arrival_ms.max(Some(extent.last_ms));
-        let period = track.newest_ms.map(|ms| self.settings.periods.around(ms));
-        period.map(|it| it.start) > present_ms
-    }
-
-    /// Lets a key go on from its stragglers, because its device's clock has gone back.
-    fn follow_stragglers(&mut self, hash: KeyHash, step: &mut Step) {
+    /// Lets a key go on from its stragglers, because its device's clock has gone back to the period
+    /// at `start_ms`. Returns whether it has had any.
+    fn follow_stragglers(&mut self, hash: KeyHash, start_ms: i64, step: &mut Step) -> bool {
         let of_stragglers = hash.map(|byte| !byte);
         let window = self.take_window(of_stragglers);
         if self.tracks.remove(&of_stragglers).is_some() {
             step.remember(of_stragglers, None);
         }
         self.tracks.entry(hash).or_default().newest_ms = None;
-        if let Some(window) = window {
-            (self.open.entry(hash)).and_modify(|it| it.extent.is_partial = true);
+        if let Some(open) = self.open.get_mut(&hash)
+            && (window.is_some() || open.extent.start_ms != start_ms)
+        {
+            open.extent.is_partial = true;
             self.close(hash, step);
-            self.put_window(hash, window);
         }
+        window.map(|it| self.put_window(hash, it)).is_some()
     }
 }
 
