@@ -109,10 +109,8 @@ fn a_picture_that_waits_for_the_log_holds_up_only_its_own_topic() {
 #[test]
 fn a_stream_of_mixed_qos_comes_once_and_in_order() {
     const COUNT: usize = 3000;
-    let (gateway, mut random) = (
-        Gateway::fresh(),
-        fastrand::Rng::with_seed(test_support::seed()),
-    );
+    let gateway = Setup::fresh().config(UNHURRIED).start();
+    let mut random = fastrand::Rng::with_seed(test_support::seed());
     publish_all(&gateway, &[("p/n", "start")]);
     let mut panel = gateway.subscriber(&Hello::v3("panel"), "$last/p/#", 0);
     assert_eq!(lines(&mut panel, 1), ["$last/p/n start"]);
@@ -122,12 +120,14 @@ fn a_stream_of_mixed_qos_comes_once_and_in_order() {
         device.publish("p/n", payload.as_bytes(), qos, false);
         expected.push(format!("$last/p/n {payload}"));
         if random.u8(..20) == 0 {
-            std::thread::sleep(Duration::from_millis(2));
+            // Those after the last message at QoS 1 come from memory, and later from the log too.
+            assert_eq!(lines(&mut panel, expected.len()), expected);
+            expected.clear();
         }
     }
     device.publish("p/n", b"done", 1, false);
     expected.push("$last/p/n done".to_owned());
-    assert!(lines(&mut panel, COUNT + 1) == expected);
+    assert_eq!(lines(&mut panel, expected.len()), expected);
     assert_eq!(lines_up_to_end(&gateway, &mut panel), [""; 0]);
 }
 
