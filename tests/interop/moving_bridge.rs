@@ -162,7 +162,7 @@ fn the_queue_of_a_bridge_with_a_local_client_id_reaches_its_broker_and_no_other(
     for (name, relay) in ["east", "west"].iter().zip(&relays) {
         lines += &format!(
             "connection {name}\naddress {}\nlocal_clientid to-{name}\n\
-             notification_topic plant/state/{name}\ntopic plant/door out 1\n",
+             notification_topic plant/state/{name}\ntopic plant/door out 1\ntopic back in 1\n",
             relay.address
         );
     }
@@ -172,9 +172,10 @@ fn the_queue_of_a_bridge_with_a_local_client_id_reaches_its_broker_and_no_other(
     relays[0].take_down();
     publisher(old.address).publish_acked("plant/door", b"queued");
     offices[1].until("plant/door queued");
-    // West acknowledges in order, so at most this message is in flight when Mosquitto stops.
-    publisher(old.address).publish_acked("plant/door", b"second");
-    offices[1].until("plant/door second");
+    // This follows the PUBACK of the west, so the message is not in flight when Mosquitto stops.
+    let mut here = Subscriber::new(old.address, &["back"]);
+    publisher(brokers[1].address).publish_acked("back", b"done");
+    here.until("back done");
     let config = old.config.clone();
     old.stop();
 
@@ -187,10 +188,7 @@ fn the_queue_of_a_bridge_with_a_local_client_id_reaches_its_broker_and_no_other(
     publisher(gateway.mqtt()).publish_acked("plant/door", b"new");
     let [east, west] = offices.map(|mut office| office.until("plant/door new"));
     let doors = east.iter().filter(|it| it.starts_with("plant/door"));
-    assert!(
-        doors.eq(["plant/door queued", "plant/door second"]),
-        "{east:?}"
-    );
+    assert!(doors.eq(["plant/door queued"]), "{east:?}");
     assert!(!west.contains(&"plant/door queued".to_owned()), "{west:?}");
     let filters = gateway.command("subscriptions");
     assert!(!filters.contains("plant/door"), "{filters}");
