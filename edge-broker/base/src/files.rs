@@ -37,7 +37,7 @@ impl Stamp {
 /// Reads a whole file through [`text_reader`].
 pub fn read_text(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    text_reader(File::open(path)?).read_to_end(&mut bytes)?;
+    text_reader(File::open(path)?)?.read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
@@ -125,8 +125,8 @@ fn is_credential(path: &str, metadata: &Metadata) -> bool {
 /// Reads a file with certificates, a key or a password.
 pub(crate) fn read_small(path: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    let file = File::open(path).map(|file| text_reader(file).take(FILE_BYTES_MAX + 1));
-    match file.and_then(|mut file| file.read_to_end(&mut bytes)) {
+    let file = File::open(path).and_then(text_reader);
+    match file.and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
         Ok(count) if count as u64 > FILE_BYTES_MAX => Err(format!(
             "it has more than {} MiB: {path}",
             FILE_BYTES_MAX >> 20

@@ -64,10 +64,9 @@ pub struct Messages {
 }
 
 impl Messages {
-    /// Begins at the start of a file.
+    /// Begins at the start of a file, which [`base::text_reader`] has decoded.
     pub fn new(file: Box<dyn Read>, options: Options) -> Messages {
-        let text =
-            BufReader::with_capacity(64 << 10, Box::new(base::text_reader(file)) as Box<dyn Read>);
+        let text = BufReader::with_capacity(64 << 10, file);
         Messages {
             rows: Rows::new(text, options.time_unit),
             options,

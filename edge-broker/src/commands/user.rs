@@ -191,7 +191,7 @@ fn read_stdin() -> io::Result<String> {
     let mut input = io::stdin().lock();
     let mut text = String::new();
     if !input.is_terminal() {
-        base::text_reader(input).read_to_string(&mut text)?;
+        base::text_reader(input)?.read_to_string(&mut text)?;
         return Ok(text);
     }
     let before = tcgetattr(&input)?;

@@ -104,7 +104,8 @@ impl Source {
             return Some(String::new());
         };
         let mut bytes = Vec::new();
-        let read = base::text_reader(File::open(path).ok()?).read_to_end(&mut bytes);
+        let mut text = File::open(path).and_then(base::text_reader).ok()?;
+        let read = text.read_to_end(&mut bytes);
         if read.is_err_and(|error| error.kind() != ErrorKind::InvalidData) {
             return None;
         }

@@ -89,7 +89,7 @@ pub fn init(root: &Path) -> io::Result<Initialised> {
 
 fn read_marker(root: &Path) -> io::Result<u64> {
     let mut text = String::new();
-    base::text_reader(File::open(root.join(MARKER))?)
+    base::text_reader(File::open(root.join(MARKER))?)?
         .take(100)
         .read_to_string(&mut text)?;
     let id = u64::from_str_radix(text.trim(), 16);

@@ -1,4 +1,4 @@
-//! Opens the input of an import, and unpacks gzip.
+//! Opens the input of an import, unpacks gzip, and decodes its text.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -40,7 +40,7 @@ pub fn open(path: &Path) -> Result<Box<dyn Read>, Failure> {
         reader = Box::new(BufReader::new(Gzip(MultiGzDecoder::new(reader))));
     }
     refuse_packed(reader.fill_buf().map_err(unreadable)?, path)?;
-    Ok(reader)
+    base::text_reader(reader).map_err(unreadable)
 }
 
 /// Unpacks gzip, and adds the remedy to its errors.
