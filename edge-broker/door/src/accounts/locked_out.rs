@@ -1,8 +1,12 @@
 //! Decides whether programs on this machine keep being refused for want of a login. Does no I/O.
 //!
 //! A stranger who comes through a tunnel looks local, too, but does not keep trying. Many programs
-//! draw a new client id for each try, so the refusals of all ids count together.
+//! draw a new client id for each try, so the refusals of all ids count together. The clients
+//! that are refused most often are named, so made-up ids do not hide one that keeps trying.
 
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
 /// A series of refusals counts once it has this many, and has lasted for [`LASTING_MIN`].
@@ -16,9 +20,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(360);
 
 /// The most clients that are named.
 const CLIENTS_MAX: usize = 5;
+/// The number of the latest refusals among which those of each client are counted.
+const RECENT_MAX: usize = 4096;
 
 /// A client on this machine that was refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LockedOut {
     /// The client's id, which may be empty.
     pub client_id: String,
@@ -33,8 +39,17 @@ pub(super) struct Refusals {
     period: Option<(Instant, Instant)>,
     count: u64,
     longest_pause: Duration,
-    /// The clients, each with the time of its last refusal.
-    clients: Vec<(LockedOut, Instant)>,
+    /// A hash of the client of each recent refusal.
+    recent: VecDeque<u32>,
+    /// The clients to name, the most persistent first.
+    clients: Vec<Named>,
+}
+
+struct Named {
+    client: LockedOut,
+    /// The time of its last refusal, and the number of its recent ones at that time.
+    last: Instant,
+    count: usize,
 }
 
 impl Refusals {
@@ -52,12 +67,26 @@ impl Refusals {
         self.count += 1;
         self.longest_pause = self.longest_pause.max(now - last);
         let silence = self.silence();
-        self.clients.retain(|(_, last)| now - *last <= silence);
-        if let Some((_, last)) = self.clients.iter_mut().find(|it| it.0 == client) {
-            *last = now;
-        } else if self.clients.len() < CLIENTS_MAX {
-            self.clients.push((client, now));
-        }
+        let (last, count) = (now, self.count_refusal_of(&client));
+        self.clients
+            .retain(|it| it.client != client && now - it.last <= silence);
+        self.clients.push(Named {
+            client,
+            last,
+            count,
+        });
+        self.clients.sort_by_key(|it| Reverse(it.count));
+        self.clients.truncate(CLIENTS_MAX);
+    }
+
+    /// Notes a refusal, and returns how many of the recent ones are this client's.
+    fn count_refusal_of(&mut self, client: &LockedOut) -> usize {
+        let mut hasher = DefaultHasher::new();
+        client.hash(&mut hasher);
+        let hash = hasher.finish() as u32;
+        self.recent.truncate(RECENT_MAX - 1);
+        self.recent.push_front(hash);
+        self.recent.iter().filter(|it| **it == hash).count()
     }
 
     /// The clients that keep being refused.
@@ -68,7 +97,7 @@ impl Refusals {
         if !goes_on || !self.is_lasting() {
             return Vec::new();
         }
-        Vec::from_iter(self.clients.iter().map(|(client, _)| client.clone()))
+        Vec::from_iter(self.clients.iter().map(|it| it.client.clone()))
     }
 
     fn is_lasting(&self) -> bool {
@@ -108,6 +137,25 @@ mod tests {
         assert_eq!(named(&[0], true, 20), 0);
         assert_eq!(named(&[0, 0, 1, 1, 2, 2, 3], true, 20), 0);
         assert_eq!(named(&[0, 400, 800, 1200, 1600], true, 1600), 0);
+    }
+
+    #[test]
+    fn clients_with_made_up_ids_hide_no_program_that_keeps_trying() {
+        let (start, mut refusals) = (Instant::now(), Refusals::default());
+        let at = |tenth: u64| start + Duration::from_millis(100 * tenth);
+        let client = |client_id| LockedOut {
+            client_id,
+            user: None,
+        };
+        for tenth in 0..600 {
+            // Five of them come back often enough to keep their places.
+            let made_up = if tenth % 200 < 5 { tenth % 200 } else { tenth };
+            refusals.handle_refusal(at(tenth), client(made_up.to_string()));
+            if tenth % 50 == 25 {
+                refusals.handle_refusal(at(tenth), client("z2m".into()));
+            }
+        }
+        assert_eq!(refusals.locked_out(at(600))[0].client_id, "z2m");
     }
 
     #[test]
