@@ -340,10 +340,15 @@ impl Control {
         }
     }
 
+    /// Whether this is a count with a cause that a site at `level` does not know.
+    pub(crate) fn is_count_beyond(&self, level: Level) -> bool {
+        matches!(self, Control::Dropped { .. }) && self.level() > level.max(Level::WRITTEN_MIN)
+    }
+
     /// Converts an entry into a form that a site at `level` can read: a session loses its newer
     /// changes, and a count with a newer cause is left out. Returns `None` if nothing is left.
     pub(crate) fn downgraded_to(mut self, level: Level) -> Option<Control> {
-        if matches!(self, Control::Dropped { .. }) && self.level() > level.max(Level::WRITTEN_MIN) {
+        if self.is_count_beyond(level) {
             return None;
         }
         if level < Level::NEWEST

@@ -57,11 +57,17 @@ impl<T> Appender<T> {
 
     pub(super) fn take_notes(&mut self, replica: &Replica) -> Vec<Control> {
         let queue = std::mem::take(&mut self.notes).queue;
-        let entries = queue.into_entries().into_iter();
         let level = replica.state.level;
-        entries
-            .filter_map(|entry| entry.downgraded_to(level))
-            .collect()
+        let mut taken = Vec::new();
+        for entry in queue.into_entries() {
+            if entry.is_count_beyond(level) {
+                // It asks for no frame, and goes with the first one that has its level.
+                self.notes.queue.push(entry);
+            } else {
+                taken.extend(entry.downgraded_to(level));
+            }
+        }
+        taken
     }
 
     /// Raises or clears the alarm about recent drops of acknowledged messages.

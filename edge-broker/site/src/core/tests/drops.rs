@@ -1,6 +1,7 @@
 //! The alarm after a drop of acknowledged messages.
 
 use super::*;
+use crate::model::Level;
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -57,4 +58,19 @@ fn chosen_drops_and_unacknowledged_messages_raise_no_alarm() {
     );
     assert_eq!(driver.core.state().ledger.entries().len(), 2);
     assert!(!is_raised(&driver));
+}
+
+#[test]
+fn a_count_waits_for_the_level_that_its_cause_needs() {
+    let mut driver = Driver::new(config());
+    driver.core.replica.state.level = Level::DELIVERIES;
+    note(&mut driver, dropped(LossCause::WithheldCopy));
+    assert_eq!(driver.core.state().ledger.entries().len(), 0);
+    driver.core.handle_level(driver.now, Level::NEWEST);
+    driver.pass(0);
+    driver.settle();
+    driver.append(1, 10);
+    driver.pass(1000);
+    driver.settle();
+    assert_eq!(driver.core.state().ledger.entries().len(), 1);
 }
