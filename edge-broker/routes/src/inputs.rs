@@ -33,7 +33,8 @@ pub fn may_receive(
     may_read(Resource::Topic(topic)) && inputs.all(|it| may_read(Resource::Records(it.as_ref())))
 }
 
-fn is_named(input: &[u8], output: &[u8]) -> bool {
+/// Whether the MQTT topic of an output contains that of an input.
+pub fn is_named(input: &[u8], output: &[u8]) -> bool {
     let encoded = as_output_topic(String::from_utf8_lossy(input));
     contains(output, input) || contains(output, encoded.as_bytes())
 }

@@ -36,7 +36,7 @@ use edge_site::{AckLevel, COMMANDS_TOPIC, check_topic_name};
 pub use config::{RouteConfig, RouteError};
 pub use copies::CopyKind;
 pub use history::{RouteHistory, RoutesNow};
-pub use inputs::{guarding_inputs, may_receive};
+pub use inputs::{guarding_inputs, is_named, may_receive};
 pub use message_limit::{grown_limit, raised_limit};
 pub use output::{
     KeptHeaders, RETAINED_OUTPUTS, Sources, as_output_topic, input_topic_header, retained_topic,

@@ -179,6 +179,39 @@ fn a_denial_covers_what_a_rule_has_read_of_a_guarded_output_by_latest() {
 }
 
 #[test]
+fn a_denial_covers_an_output_that_names_a_topic_that_was_read_by_latest() {
+    let value = "latest('private/safe/' || payload)";
+    let rule = |name: &str, publish: &str, rest: &str| {
+        format!(
+            "[[rule]]\nname = '{name}'\nwhere = \"topic = 'ask'\"\nplain_text = true\n\
+             key = 'payload'\npayload = \"{value}\"\npublish = \"{publish}\"\n{rest}\n"
+        )
+    };
+    let rules = [
+        rule("now", "'now/private/safe/' || payload", ""),
+        rule(
+            "held",
+            "'held/private/safe/' || payload",
+            "hold_s = 1\ndeadband = { payload = 0 }",
+        ),
+        rule("fan", "'cmnd/fan'", ""),
+    ];
+    let gateway = Setup::fresh().config(&rules.concat()).start();
+    let owner = User::add(&gateway, "owner", "--publish # --subscribe #");
+    let anna = User::add(&gateway, "anna", NOTHING_PRIVATE);
+    let mut watcher = gateway.subscriber(&owner.hello("watcher"), "#", 1);
+    let mut live = gateway.subscriber(&anna.hello("live"), "#", 1);
+    let mut sensor = owner.mqtt(&gateway, "sensor");
+    sensor.publish_acked(SAFE, b"91");
+    sensor.publish_acked("ask", b"temp");
+    let allowed = ["cmnd/fan 91"];
+    let denied = ["now/private/safe/temp 91", "held/private/safe/temp 91"];
+    receive_all(&mut watcher, &[&allowed[..], &denied].concat());
+    sensor.publish_acked("end", b"1");
+    assert_nothing_private(&receive_all(&mut live, &[allowed[0], "end 1"]));
+}
+
+#[test]
 fn select_keeps_the_properties_of_its_input_on_the_site() {
     let rules = "[[rule]]\nname = 'few'\nto = 'few'\nselect = 'payload.temp'\n\
                  [[rule]]\nname = 'mean'\nto = 'mean'\nwindow_s = 1\n\

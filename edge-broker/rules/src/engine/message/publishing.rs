@@ -4,7 +4,7 @@
 //! a `Cause` has skipped its row, and has left the deadband as it was.
 
 use edge_site::headers::VIA;
-use routes::{Partial, guarding_inputs};
+use routes::{Partial, View, is_named};
 use siphasher::sip128::SipHasher13;
 
 use super::{Message, keyed};
@@ -122,7 +122,7 @@ impl Message<'_> {
             (Some(age_ms), _) => {
                 let [topic, payload, via] = &self.content(row)?;
                 let dating = Dating { age_ms, ..dating };
-                let inputs = self.view.covered_by().collect();
+                let inputs = guards(self.view, topic, row);
                 let message = outlet.message([topic, payload, via], inputs, dating, self.step)?;
                 if let Some(deadband) = &mut self.deadband {
                     let fits = deadband.write(key, row.timestamp_ms, self.step, self.steps);
@@ -192,7 +192,7 @@ impl Message<'_> {
             .map_or(Vec::new(), |it| it.snapshot(dating));
         let pending = ([&topic[..], payload, via], &snapshot[..]);
         let input_topic = row.topic.unwrap_or_default();
-        let mut inputs = guarding_inputs(topic, self.view.covered_by().collect());
+        let mut inputs = guards(self.view, topic, row);
         inputs.retain(|it| *it != input_topic);
         inputs.insert(0, input_topic);
         self.timers
@@ -219,4 +219,19 @@ impl Message<'_> {
             None => SipHasher13::new().hash(key_of(row)).as_bytes(),
         }
     }
+}
+
+/// The MQTT topics that guard the output of a row: those of its input if `output` names one of
+/// them, and those that `latest` has read and `output` names.
+fn guards<'t, 'r: 't>(view: &'t View<'_>, output: &[u8], row: &Row<'r>) -> Vec<&'t [u8]> {
+    let mut guards = Vec::from_iter(view.covered_by());
+    if !guards.iter().any(|it| is_named(it, output)) {
+        guards.clear();
+    }
+    for read in row.looked_up().map(str::as_bytes) {
+        if is_named(read, output) {
+            guards.push(read);
+        }
+    }
+    guards
 }
