@@ -1,7 +1,8 @@
 //! A join leaves the site's users as they are, and first names the logins that it changes.
 
+use door::accounts::Removal;
 use test_support::gateway::{Gateway, on_terminal};
-use test_support::gateways::{AGREED, Network, found, invite, members};
+use test_support::gateways::{AGREED, Network, invite, members};
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::{assert_contains, assert_contains_all, scratch, secret_file, wait_until};
 
@@ -139,24 +140,35 @@ fn the_first_users_of_a_site_come_with_a_warning_and_yes_skips_the_question() {
     wait_until("the new user", AGREED, || may_connect(&first, &sensor));
 }
 
+/// The mark of a certificate that the gateway makes now. Only those with this mark can log in.
+fn present_mark(gateway: &Gateway, name: &str) -> Option<Removal> {
+    let made = gateway.json(&format!("certificate client {name}"));
+    let file = made["cert_file"].as_str().unwrap();
+    Removal::before(&base::certificates(file, "").unwrap()[0])
+}
+
 #[test]
-fn the_mark_of_a_removal_enters_a_site_only_with_its_user() {
-    let network = Network::new();
-    let [first, second] = network.singles("");
-    first.command("user add both --no-password");
-    for name in ["both", "own"] {
-        for step in ["add", "remove", "add"] {
-            second.ask(&["user", step, name]);
+fn a_removal_at_either_side_of_a_join_stays_final() {
+    for flags in [&[][..], &["--forget"]] {
+        let network = Network::new();
+        let [first, second] = network.singles("");
+        for (gateway, name) in [(&first, "there"), (&second, "here")] {
+            gateway.command("user add both --no-password");
+            gateway.command("user remove both");
+            gateway.command("user add here --no-password");
+            gateway.command("user add there --no-password");
+            gateway.command(&format!("user remove {name}"));
         }
+        let before = |name| [&first, &second].map(|it| present_mark(it, name));
+        let (both, here, there) = (before("both"), before("here"), before("there"));
+        let said = join(&second, &first, flags);
+        // The names are stored in their order.
+        wait_until("the site has the removals", AGREED, || {
+            present_mark(&first, "here").is_some()
+        });
+        assert_eq!(present_mark(&first, "here"), here[1]);
+        assert_eq!(present_mark(&first, "there"), there[0]);
+        assert!(!both.contains(&present_mark(&first, "both")));
+        assert_contains(&said, "ends their certificates in the site, too: here");
     }
-    found([&first, &second]);
-    wait_until("the site has the users", AGREED, || {
-        first.command("user list").contains("own")
-    });
-    let has_mark = |name: &str| {
-        let made = first.json(&format!("certificate client {name}"));
-        let file = made["cert_file"].as_str().unwrap();
-        door::accounts::Removal::before(&base::certificates(file, "").unwrap()[0]).is_some()
-    };
-    assert_eq!(["both", "own"].map(has_mark), [false, true]);
 }

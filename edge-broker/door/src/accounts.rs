@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use crate::Anonymous;
-pub use crate::certified::{AUTHORITY, Certified, Removal};
+pub use crate::certified::{AUTHORITY, Certified, Removal, RemovalHistory};
 use crate::passwords::{PASSWORD_BYTES_MAX, Stored};
 use crate::rights::{Action, Dollar, Origin, Proof, Realm, Resource, Rights, Rules};
 pub use access::Access;

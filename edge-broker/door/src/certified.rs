@@ -1,8 +1,10 @@
 //! What a client's certificate proves, and how the removal of its user ends that. Does no I/O.
 //!
-//! Each removal draws a random mark for the name. `certificate client` writes the present mark into
-//! the subject, and a certificate without it is older than the removal. So no clock is involved,
-//! and nobody has to know which certificates exist.
+//! Each removal draws a random number for the name, and all of those together give its present mark.
+//! `certificate client` writes that into the subject, and a certificate without it is older than
+//! a removal. So no clock is involved, and nobody has to know which certificates exist.
+
+use std::collections::BTreeSet;
 
 use base::certificate::{issuer_name, unit_name};
 use serde::{Deserialize, Serialize};
@@ -13,10 +15,36 @@ pub const AUTHORITY: &str = "edge-broker authority";
 /// How the organizational unit begins that holds a mark.
 const UNIT: &str = "after removal ";
 
+/// All removals of one name, as they are stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovalHistory {
+    /// The number that each has drawn. When two logs are joined, the name gets those of both.
+    pub drawn: BTreeSet<u64>,
+}
+
+impl RemovalHistory {
+    /// The history of a name that was removed once.
+    pub fn of(drawn: u64) -> RemovalHistory {
+        let drawn = BTreeSet::from([drawn]);
+        RemovalHistory { drawn }
+    }
+
+    /// The stand-in for a history that cannot be read, which ends every certificate.
+    pub fn unreadable() -> RemovalHistory {
+        RemovalHistory::of(u64::MAX)
+    }
+
+    /// The present mark. It changes with each further removal, from whichever log that comes.
+    pub fn last(&self) -> Removal {
+        let mark = self.drawn.iter().fold(0, |mark, drawn| mark ^ drawn);
+        Removal { mark }
+    }
+}
+
 /// The mark of the last removal of a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
-    /// A random number.
+    /// The result of all numbers that were drawn so far.
     pub mark: u64,
 }
 

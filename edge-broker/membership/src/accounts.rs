@@ -2,6 +2,7 @@
 //! when a gateway joins a site.
 
 mod merge;
+pub mod removals;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use host::failure::Failure;
 use ring::digest::SHA256;
 use serde::{Deserialize, Serialize};
 
-pub use self::merge::{Account, AccountId, Accounts, Kind, warnings, withheld};
+pub use self::merge::{Account, AccountId, Accounts, Kind, ended_certificates, warnings, withheld};
 use crate::protocol::{decode, encode};
 use crate::swap;
 
@@ -37,25 +38,42 @@ pub async fn read(
         accounts.insert((Kind::FileUser, name), Account::of_file());
     }
     for (topic, kind) in TOPICS {
-        let Some(tp) = log.topics().get(topic).map(|it| it.partition(0)) else {
-            continue;
+        let mut take = |name, json: Option<&[u8]>| {
+            let account = json.and_then(|json| parse(kind, json));
+            accounts.insert((kind, name), account.unwrap_or_default());
         };
-        let (mut next, end) = log
-            .marks(tp)
-            .map_or((0, 0), |it| (it.start, it.committed_end));
-        while next < end {
-            let reader = log.partition_reader(tp, on_damage).uncommitted();
-            let piece = reader.read(next..end, READ_BYTES).await;
-            let piece = piece.map_err(Failure::io)?;
-            piece.each_record(&mut |record| {
-                let name = String::from_utf8_lossy(record.key.unwrap_or_default());
-                let account = record.value.and_then(|json| parse(kind, json));
-                accounts.insert((kind, name.into_owned()), account.unwrap_or_default());
-            });
-            next = piece.offsets.end;
-        }
+        each_row(log, topic, on_damage, &mut take).await?;
     }
     Ok(accounts)
+}
+
+/// Takes the name of a row, and its JSON unless it was deleted.
+type TakeRow<'t> = &'t mut (dyn FnMut(String, Option<&[u8]>) + Send);
+
+/// Reads a table from its oldest record on.
+async fn each_row(
+    log: &Site,
+    topic: &str,
+    on_damage: OnDamage,
+    take: TakeRow<'_>,
+) -> Result<(), Failure> {
+    let Some(tp) = log.topics().get(topic).map(|it| it.partition(0)) else {
+        return Ok(());
+    };
+    let (mut next, end) = log
+        .marks(tp)
+        .map_or((0, 0), |it| (it.start, it.committed_end));
+    while next < end {
+        let reader = log.partition_reader(tp, on_damage).uncommitted();
+        let piece = reader.read(next..end, READ_BYTES).await;
+        let piece = piece.map_err(Failure::io)?;
+        piece.each_record(&mut |record| {
+            let name = String::from_utf8_lossy(record.key.unwrap_or_default());
+            take(name.into_owned(), record.value);
+        });
+        next = piece.offsets.end;
+    }
+    Ok(())
 }
 
 fn parse(kind: Kind, json: &[u8]) -> Option<Account> {

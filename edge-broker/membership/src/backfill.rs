@@ -20,6 +20,7 @@
 //! - Each message lists the rules that have already processed it, so that the site's rules do not
 //!   write their output again.
 //! - Accounts are skipped if they would change anything for the site's users.
+//! - The removals of users come first, and are added to the site's.
 //!
 //! A gateway that rejoins its own site backfills only what it acknowledged and the others never
 //! got: its spool, and what it wrote after an operator promoted another gateway. The site has the
@@ -41,7 +42,7 @@ use std::time::Duration;
 use base::background;
 use edge_log::StoreConfig;
 use edge_site::{
-    Committed, FORWARD_DEFAULT, OnDamage, Piece, Site, SiteConfig, Topic, TopicError,
+    Committed, FORWARD_DEFAULT, OnDamage, Piece, Refused, Site, SiteConfig, Topic, TopicError,
     TopicPartition, Unpacked, node_id,
 };
 use host::failure::Failure;
@@ -50,7 +51,7 @@ pub use self::duplicates::Duplicates;
 pub use self::image::CopyNote;
 use self::keys::Keys;
 use self::request::Request;
-use super::accounts;
+use super::accounts::{self, removals};
 use super::{Membership, swap};
 
 /// Bytes of one read.
@@ -58,8 +59,8 @@ const READ_BYTES: usize = 256 << 10;
 /// The pause before retrying a request that the site has refused for now.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Topics whose messages mean something to the old log only.
-const SKIPPED_TOPICS: [&str; 1] = ["_wills"];
+/// Topics whose messages mean something to the old log only, or that enter the site in another way.
+const SKIPPED_TOPICS: [&str; 2] = ["_wills", removals::TOPIC];
 
 /// Makes the next start drop the old log's messages instead of backfilling them.
 pub fn forget(data: &Path) -> io::Result<()> {
@@ -130,6 +131,7 @@ impl Membership {
     }
 
     async fn try_backfill(&self, before: &Path) -> Result<(), Failure> {
+        self.bring_removals().await?;
         let forget_file = swap::site(&self.data).join("forget");
         if !forget_file.exists() {
             let note = CopyNote::read(&self.data).await;
@@ -157,28 +159,51 @@ impl Membership {
         let removed = background::unblock(move || {
             swap::remove(&before)?;
             accounts::save_file_users(&data, &[])?;
+            removals::save(&data, &removals::Removals::new())?;
             swap::unless_missing(std::fs::remove_file(&forget_file))
         });
         removed.await.map_err(Failure::io)
+    }
+
+    /// Waits for what the site wrote before this join, which the copy of its log may lack.
+    async fn await_newest_accounts(&self) {
+        let mut commits = self.site.watch();
+        while !self.is_in_own_log().await {
+            base::within(RETRY_PAUSE, commits.changed()).await;
+        }
+    }
+
+    /// Adds the removals of the old log to those of the site.
+    async fn bring_removals(&self) -> Result<(), Failure> {
+        let data = self.data.clone();
+        let own = background::unblock(move || removals::saved(&data)).await;
+        if own.is_empty() {
+            return Ok(());
+        }
+        self.await_newest_accounts().await;
+        let site = removals::read(&self.site, OnDamage::Fail).await?;
+        for (name, history) in removals::missing(&own, &site) {
+            while let Err(error) = removals::store(&self.site, &name, &history).await {
+                match error {
+                    TopicError::Refused(it) if it.is_retriable() && it != Refused::Stopping => {
+                        smol::Timer::after(RETRY_PAUSE).await;
+                    }
+                    _ => return Err(Failure::io(error)),
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the account names in a topic of the old log that must not enter the site. Topics are
     /// backfilled in name order, with `_users` after the others, so none of those is
     /// withheld because of a user that this gateway added.
     async fn withheld_accounts(&self, old: &Site, topic: &str) -> Result<Vec<String>, Failure> {
-        // The mark of a removal goes with its user, or it would end the site's certificates.
-        let mut topics = accounts::TOPICS
-            .into_iter()
-            .chain([("_edge_removals", accounts::Kind::User)]);
-        let Some((_, kind)) = topics.find(|it| it.0 == topic) else {
+        let Some((_, kind)) = accounts::TOPICS.into_iter().find(|it| it.0 == topic) else {
             return Ok(Vec::new());
         };
         let own = accounts::read(old, Vec::new(), OnDamage::Skip).await?;
-        // The copy of the site's log may end before the newest accounts.
-        let mut commits = self.site.watch();
-        while !self.is_in_own_log().await {
-            base::within(RETRY_PAUSE, commits.changed()).await;
-        }
+        self.await_newest_accounts().await;
         let data = self.data.clone();
         let file_users = background::unblock(move || accounts::saved_file_users(&data)).await;
         let site = accounts::read(&self.site, file_users, OnDamage::Fail).await?;

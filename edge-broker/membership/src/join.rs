@@ -23,6 +23,7 @@ use serde::de::DeserializeOwned;
 use smol::channel::Sender;
 use smol::lock::SemaphoreGuard;
 
+use super::accounts::removals;
 use super::invite::{check_name, name_of_host};
 use super::log_transfer::{LogFetcher, LogTransfers};
 use super::protocol::{JoinRequest, Proven, SAME_KEY, Welcome, decode, encode};
@@ -374,7 +375,9 @@ impl Membership {
     async fn schedule_swap(&self, plan: &Plan, steps: &StepSender) -> Result<(), Failure> {
         let own = backfill::waiting(&self.site);
         let (data, forget) = (self.data.clone(), plan.forget);
+        let removed = removals::read(&self.site, edge_site::OnDamage::Skip).await?;
         let begun = background::unblock(move || {
+            removals::save(&data, &removed)?;
             if forget {
                 backfill::forget(&data)?;
             }

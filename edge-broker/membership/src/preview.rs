@@ -10,7 +10,7 @@ use host::failure::Failure;
 use peers::MESSAGE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::accounts::{self, Account, AccountId, Accounts, Kind};
+use crate::accounts::{self, Account, AccountId, Accounts, Kind, removals};
 use crate::api::{JoinSite, JoinWarning};
 use crate::protocol::{ACCOUNTS_REQUEST, OTHER_VERSION, decode, encode};
 use crate::token::Token;
@@ -38,9 +38,15 @@ impl Membership {
         let Some(own) = self.accounts_to_compare().await? else {
             return Ok(Vec::new());
         };
-        let adds_own = !options.forget && !backfill::is_shared(&self.site);
+        let is_shared = backfill::is_shared(&self.site);
         let site = self.fetch_accounts(&token).await?;
-        Ok(accounts::warnings(&own, &site, adds_own))
+        let mut warnings = accounts::warnings(&own, &site, !options.forget && !is_shared);
+        // A member that returns has the site's own removals.
+        if options.forget || !is_shared {
+            let removed = removals::read(&self.site, OnDamage::Skip).await?;
+            warnings.extend(accounts::ended_certificates(removed.keys(), &site));
+        }
+        Ok(warnings)
     }
 
     /// Asks the inviting gateway which users its password files list, and saves their names in this

@@ -42,7 +42,7 @@ pub struct Users {
     pub accounts: Arc<Accounts>,
     /// Users that were added by a command, and the tombstones of those that were removed.
     pub users: Table<User>,
-    /// The last removal of each name.
+    /// The removals of each name.
     pub removals: Removals,
     /// Groups.
     pub groups: Table<Group>,

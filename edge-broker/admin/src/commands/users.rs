@@ -56,7 +56,7 @@ pub async fn add(app: &App, mut request: AddUser) -> Result<UserInfo, Refused> {
     apply(app, request.change, &mut user).await?;
     // A tombstone of an older version is the only record of its removal, and is replaced now.
     if let Some(removal @ Removal::UNMARKED) = last_removal(app, name).await? {
-        store_removal(app, name, removal).await?;
+        store_removal(app, name, removal.mark).await?;
     }
     let accounts = &app.users.accounts;
     let checks = || {
@@ -202,8 +202,8 @@ pub async fn remove(app: &App, named: ByName) -> Result<ByName, Refused> {
              --no-password"
         )));
     }
-    let mark = u128::from_le_bytes(random()?) as u64;
-    store_removal(app, &named.name, Removal { mark }).await?;
+    let drawn = u128::from_le_bytes(random()?) as u64;
+    store_removal(app, &named.name, drawn).await?;
     store(app, &named.name, &User::tombstone()).await?;
     remove_quota(app, Holder::User(&named.name)).await?;
     Ok(named)
@@ -216,8 +216,8 @@ pub async fn last_removal(app: &App, name: &str) -> Result<Option<Removal>, Refu
     removal.map_err(registry_error)
 }
 
-async fn store_removal(app: &App, name: &str, removal: Removal) -> Result<(), Refused> {
-    let stored = app.users.removals.set(name, removal).await;
+async fn store_removal(app: &App, name: &str, drawn: u64) -> Result<(), Refused> {
+    let stored = app.users.removals.add(name, drawn).await;
     stored.map_err(|error| refuse_topic(app, error))
 }
 

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Identity, Removal, Why};
+use super::{Identity, Removal, RemovalHistory, Why};
 use crate::mosquitto::AccessFile;
 use crate::passwords::Stored;
 use crate::quota::{Holder, Quota};
@@ -125,8 +125,8 @@ pub struct Files {
 pub struct Tables {
     /// Users by name.
     pub users: Arc<BTreeMap<String, Arc<User>>>,
-    /// The last removal of each name, which stays when the name is added again.
-    pub removals: Arc<BTreeMap<String, Arc<Removal>>>,
+    /// The removals of each name, which stay when the name is added again.
+    pub removals: Arc<BTreeMap<String, Arc<RemovalHistory>>>,
     /// Groups by name.
     pub groups: Arc<BTreeMap<String, Arc<Group>>>,
     /// Quotas by [`Holder::key`].
@@ -269,7 +269,7 @@ impl Tables {
 
     /// The last removal of a user of this name.
     pub(super) fn removal_of(&self, name: &str) -> Option<Removal> {
-        self.removals.get(name).map(|removal| **removal)
+        self.removals.get(name).map(|history| history.last())
     }
 
     /// Whether the rights of any client may be restricted.

@@ -389,7 +389,7 @@ fn a_removal_ends_the_older_certificates_of_the_command_also_for_a_connected_cli
     };
     let connected = log_in(Maker::Command(None)).unwrap();
     let [earlier, last] = [Removal::UNMARKED, Removal { mark: 7 }];
-    let removals = [("press".to_owned(), Arc::new(last))];
+    let removals = [("press".to_owned(), Arc::new(RemovalHistory::of(7)))];
     accounts.update(|tables| tables.removals = Arc::new(removals.into()));
     assert!(accounts.renew(&connected).is_none());
     for before in [None, Some(earlier)] {

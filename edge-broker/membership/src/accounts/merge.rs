@@ -146,6 +146,20 @@ const LOGIN_FIX: &str = "the site's users and device keys count from then on: gi
 const RIGHTS_FIX: &str = "the site's rights count, and may be wider: check them after the join \
                           with edge-broker user list";
 
+/// The warning for the site's users whose names the gateway has `removed`.
+pub fn ended_certificates<'n>(
+    removed: impl Iterator<Item = &'n String>,
+    site: &Accounts,
+) -> Option<JoinWarning> {
+    let is_active = |name: &&String| user(site, name).is_some_and(|it| it.is_active);
+    let names = Vec::from_iter(removed.filter(is_active).cloned());
+    let text = "this gateway has removed users of these names, which ends their certificates in \
+                the site, too";
+    let fix = "if one of them logs in by a certificate, make a new one after the join: \
+               edge-broker certificate client NAME";
+    warning(text, &names, fix)
+}
+
 /// The changes that a join means for clients. Without `adds_own`, the gateway adds no account.
 pub fn warnings(own: &Accounts, site: &Accounts, adds_own: bool) -> Vec<JoinWarning> {
     let after = merged(own, site, adds_own);

@@ -105,7 +105,10 @@ async fn add_to_log(site: &Site, name: &str, mut user: User) -> Result<Option<St
     // A tombstone of an older version is the only record of its removal, and is replaced now.
     let removal = removals.last(name, existing.as_deref()).await;
     if let Some(removal @ Removal::UNMARKED) = removal.map_err(Failure::io)? {
-        removals.set(name, removal).await.map_err(Failure::io)?;
+        removals
+            .add(name, removal.mark)
+            .await
+            .map_err(Failure::io)?;
     }
     let random = || base::random().map_err(Failure::io);
     let password = draw(random()?);
