@@ -40,7 +40,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "cloud-sync",
-        "alarm-codes base door edge-site kafka-wire settings uplink",
+        "alarm-codes base door edge-site kafka-wire routes settings uplink",
     ),
     (
         "rules",
@@ -58,7 +58,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("users", "base door edge-site"),
     (
         "membership",
-        "base cloud-sync door edge-log edge-site host kafka-wire peers settings",
+        "base cloud-sync door edge-log edge-site host kafka-wire peers routes settings",
     ),
     // It knows the routes, but not the MQTT door.
     (

@@ -2,7 +2,7 @@
 //!
 //! Small adjacent batches are merged and compressed by [`kafka_wire`]. Large batches pass through
 //! unchanged if they have the right codec. A batch is rebuilt from its records only if it must be
-//! split, trimmed or corrected.
+//! split, trimmed, corrected or marked.
 //!
 //! Packing does no I/O but takes CPU time, so one dedicated thread does it for all links. It
 //! recompresses 100 MB/s, which is more than a link carries, and its single set of buffers keeps
@@ -10,6 +10,7 @@
 
 mod planned;
 pub(crate) mod source;
+mod withheld;
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ use edge_site::{Compression, Correction, Record, RecordBatch, corrected_ms};
 use kafka_wire::{BATCH_HEADER_BYTES, BatchBuilder, BatchError, DECOMPRESSED_BYTES_MAX, Merger};
 use smol::channel::{Receiver, Sender, bounded};
 
-pub(crate) use self::source::add_source;
+pub(crate) use self::source::source_headers;
+pub(crate) use self::withheld::Withheld;
 use crate::forwarder::types::{Chunk, Packed, ReadRequest, Unreadable};
 
 /// The maximum size of a merged batch before compression. zstd usually reduces this to about one
@@ -32,12 +34,14 @@ const PACKED_CHUNKS_MAX: usize = 2;
 const JOBS_MAX: usize = 4;
 
 /// How records are to be sent.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct Packing {
     pub compression: Compression,
     /// `site/topic` for the header `edge-src`. If `None`, neither `edge-src` nor `edge-id` is
     /// added.
     pub source: Option<String>,
+    /// Finds the records that get the header `edge-withheld`.
+    pub withheld: Option<Withheld>,
     /// Corrections for timestamps that came from a wrong clock.
     pub corrections: Arc<[Correction]>,
     /// The end offset of the read, including any transaction markers and aborted batches that it
@@ -211,6 +215,7 @@ impl<'a> Packer<'a> {
             && batch.bytes().len() <= self.bytes_max(batch)
             && first >= self.request.decode_before
             && self.packing.source.is_none()
+            && !Withheld::may_be_in(batch)
             && !self.has_correction(batch, |correction| {
                 correction.add_ms.is_some_and(|add| add != 0)
             })
@@ -372,11 +377,13 @@ impl<'a> Packer<'a> {
             .push(Unreadable { from, next, reason });
     }
 
-    /// Corrects a record's timestamp, and adds the source headers if they are configured.
+    /// Corrects a record's timestamp, and adds the headers that it needs at central.
     fn as_sent(&self, batch: &RecordBatch, offset: i64, mut record: Record) -> Record {
-        if let Some(source) = &self.packing.source {
-            add_source(&mut record, source, self.request.tp, offset);
-        }
+        let (withheld, source) = (self.packing.withheld.as_ref(), self.packing.source.as_ref());
+        let withheld = withheld.and_then(|it| it.header(batch, &record));
+        let source = source.map(|it| source_headers(&record, it, self.request.tp, offset));
+        record.headers.extend(withheld);
+        record.headers.extend(source.into_iter().flatten());
         let corrections = corrections_of(batch, &self.packing.corrections);
         record.timestamp_ms = corrected_ms(corrections, offset, record.timestamp_ms);
         record

@@ -57,6 +57,7 @@ impl Central {
             cursor: site.cursor(edge_site::CENTRAL),
             clock: Arc::default(),
             grown_limit: Box::new(|it| it.max_message_bytes),
+            routes: Arc::new(|| Arc::new(routes::Routes::compile("", &[]).unwrap())),
         };
         CloudSync::start(config, context)
     }

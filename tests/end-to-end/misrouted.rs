@@ -7,6 +7,8 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Hello, SOON};
 use test_support::raw_kafka::topics::{batch_of, batches, fetching, record};
 
+mod leaving;
+
 const ROUTES: &str = r#"
 [[route]]
 filter = "plant/+/alarm"

@@ -4,11 +4,13 @@ use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
+use kafka_wire::{Compression, Header};
 use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, has, invite, join, publish, sees_lead, site_status};
 use test_support::load::value;
 use test_support::mqtt::{Client, Hello, Packet};
-use test_support::{eventually, proved, wait_until};
+use test_support::raw_kafka::topics::{batch_of, record};
+use test_support::{assert_contains, eventually, proved, wait_until};
 
 #[test]
 fn two_gateways_share_one_log() {
@@ -217,4 +219,25 @@ fn messages_of_before_that_cannot_be_added_raise_an_alarm_and_hold_nobody_up_for
     wait_until("the alarm ends", AGREED, || !is_merging());
     has(&first, &["1", "2"]);
     eventually("the old message", AGREED, || first.log_now("old")?.pop());
+}
+
+#[test]
+fn a_withheld_copy_that_a_join_brings_says_so_to_the_uplinks() {
+    let network = Network::new();
+    let [first, second] = network.singles("");
+    publish(&second, "1");
+    let mut copy = record("70.7");
+    copy.key = Some("hall/fahrenheit".into());
+    for (key, value) in [("mqtt.topic", "hall/celsius"), ("mqtt.client_id", "probe")] {
+        let (key, value) = (key.into(), Some(value.into()));
+        copy.headers.push(Header { key, value });
+    }
+    let batch = batch_of(Compression::None, &[copy]);
+    second.kafka().produce("mqtt", &batch).unwrap();
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    wait_until("the copy is in the site", AGREED, || {
+        first.log_now("mqtt").is_some_and(|it| it.len() == 2)
+    });
+    let stored = first.command("tail mqtt --from-beginning -e --json");
+    assert_contains(&stored, r#"["edge-withheld","hall/fahrenheit"]"#);
 }

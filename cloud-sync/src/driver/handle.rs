@@ -3,12 +3,14 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use base::background::BoxFuture;
-use edge_site::{Cursor, CursorKind, Site, TopicConfig};
+use edge_site::{Cursor, CursorKind, Site, Topic, TopicConfig};
+use routes::RoutesNow;
 use smol::channel::{Sender, bounded};
 use uplink::{Client, Ms, Shell, UplinkStatus, clock::ServerClock, resend::Resender};
 
 use super::resend::KafkaResender;
 use super::{drive, perhaps_twice::DuplicateCount, settings};
+use crate::packing::Withheld;
 use crate::{config::CentralConfig, connection::Dialer, event::Event, forwarder::Forwarder};
 
 /// The capacity of the event queue to the main loop. Senders wait while it is full.
@@ -27,6 +29,8 @@ pub struct Context {
     pub clock: Arc<ServerClock>,
     /// Topics are created at central for the size that this gives.
     pub grown_limit: GrownLimit,
+    /// The routes, by which copies of MQTT messages are withheld.
+    pub routes: RoutesNow,
 }
 
 /// A running Kafka uplink.
@@ -36,6 +40,7 @@ pub struct CloudSync {
     pub(crate) dialer: Dialer,
     pub(crate) clock: Arc<ServerClock>,
     pub(crate) grown_limit: GrownLimit,
+    routes: RoutesNow,
     pub(crate) events: Sender<Event>,
     core: Mutex<Forwarder>,
     /// The count of records that may have reached central twice.
@@ -55,12 +60,20 @@ impl CloudSync {
             config,
             clock: context.clock,
             grown_limit: context.grown_limit,
+            routes: context.routes,
             events,
             core: Mutex::new(core),
             perhaps_twice: Mutex::default(),
         });
         shared.shell.spawn(drive(shared.clone(), inbox));
         shared
+    }
+
+    pub(super) fn withheld(&self, topic: &Topic) -> Withheld {
+        Withheld {
+            routes: (self.routes)(),
+            topic: topic.name.clone(),
+        }
     }
 
     pub(super) fn now(&self) -> Ms {

@@ -33,7 +33,7 @@ use crate::{
         types::{Accepts, NewTopic, PartAnswer},
     },
     mapping::TopicTemplate,
-    packing::add_source,
+    packing::{Withheld, source_headers},
     producer,
     verify::{self, Problem, Selection},
 };
@@ -117,11 +117,11 @@ impl KafkaResender {
         let source = self.shared.config.source_headers.then_some(source);
         let tp = chunk.topic.partition(chunk.partition);
         let records = chunk.records[..count].to_vec();
-        let codec = self.batching.codec;
+        let (codec, withheld) = (self.batching.codec, self.shared.withheld(&chunk.topic));
         let built = background::unblock(move || {
             let mut builder = BatchBuilder::new(codec);
             for stored in records {
-                builder.push(&as_sent(stored, source.as_deref(), tp));
+                builder.push(&as_sent(stored, &withheld, source.as_deref(), tp));
             }
             builder.build(0, -1)
         });
@@ -308,13 +308,19 @@ impl KafkaResender {
 
 /// Converts a stored record into the form that is sent. `edge-id` is derived from the timestamp in
 /// the log, not from the corrected one.
-fn as_sent(stored: Stored, source: Option<&str>, tp: TopicPartition) -> Record {
+fn as_sent(
+    stored: Stored,
+    withheld: &Withheld,
+    source: Option<&str>,
+    tp: TopicPartition,
+) -> Record {
     let mut record = stored.record;
-    if let Some(source) = source {
-        let corrected_ms = std::mem::replace(&mut record.timestamp_ms, stored.stored_ms);
-        add_source(&mut record, source, tp, stored.offset);
-        record.timestamp_ms = corrected_ms;
-    }
+    let corrected_ms = std::mem::replace(&mut record.timestamp_ms, stored.stored_ms);
+    let withheld = stored.batch.and_then(|it| withheld.header(&it, &record));
+    let source = source.map(|it| source_headers(&record, it, tp, stored.offset));
+    record.headers.extend(withheld);
+    record.headers.extend(source.into_iter().flatten());
+    record.timestamp_ms = corrected_ms;
     record
 }
 

@@ -27,6 +27,7 @@ fn start(site: &Site, name: &str, address: String) -> Arc<CloudSync> {
         cursor: site.cursor(name),
         clock: Arc::default(),
         grown_limit: Box::new(|it| it.max_message_bytes),
+        routes: Arc::new(|| Arc::new(routes::Routes::compile("", &[]).unwrap())),
     };
     CloudSync::start(config, context)
 }

@@ -124,6 +124,8 @@ impl Driver {
         let packing = Packing {
             compression: self.shared.config.compression,
             source: source.filter(|_| self.shared.config.source_headers),
+            withheld: (self.site.topics().by_id(request.tp.topic))
+                .map(|it| self.shared.withheld(it)),
             corrections: Arc::default(),
             read_to: 0,
         };

@@ -12,16 +12,19 @@ use uplink::dead_letter::SOURCE_HEADER;
 /// The name of the header that uniquely identifies a record.
 pub(crate) const ID_HEADER: &str = edge_site::headers::text(edge_site::headers::ID);
 
-/// Appends both headers to a record whose timestamp is not corrected yet. `source` is `site/topic`.
-pub(crate) fn add_source(record: &mut Record, source: &str, tp: TopicPartition, offset: i64) {
+/// Both headers, for a record as it is stored. They must come last. `source` is `site/topic`.
+pub(crate) fn source_headers(
+    record: &Record,
+    source: &str,
+    tp: TopicPartition,
+    offset: i64,
+) -> [Header; 2] {
     let id = record_id(tp, offset, record);
     let position = format!("{source}/{}/{offset}", tp.partition);
-    for (key, value) in [(ID_HEADER, id), (SOURCE_HEADER, position)] {
-        record.headers.push(Header {
-            key: key.into(),
-            value: Some(value.into()),
-        });
-    }
+    [(ID_HEADER, id), (SOURCE_HEADER, position)].map(|(key, value)| Header {
+        key: key.into(),
+        value: Some(value.into()),
+    })
 }
 
 /// Returns a record's `edge-id`: the first 128 bits of its hash, in hexadecimal.

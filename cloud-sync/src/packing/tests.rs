@@ -67,6 +67,7 @@ fn packing(compression: Compression) -> Packing {
     Packing {
         compression,
         source: None,
+        withheld: None,
         corrections: Arc::default(),
         read_to: 0,
     }

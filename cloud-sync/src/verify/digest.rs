@@ -8,6 +8,7 @@ use std::{
 };
 
 use base::background;
+use edge_site::headers::WITHHELD;
 use edge_site::{
     Correction, Header, Record, RecordBatch, RecordView, TopicPartition, Unpacked, corrected_ms,
 };
@@ -120,7 +121,7 @@ impl Digester {
 
     /// Hashes one record. On both sides, the content hash omits all `edge-id` headers and all
     /// `edge-src` headers that name this partition, because a local record that came back from
-    /// central already has them.
+    /// central already has them. It also omits `edge-withheld`, which the uplink may add.
     fn digest(&self, record: &RecordView<'_>) -> Digest {
         let mut hasher = self.keys.build_hasher();
         record.key.hash(&mut hasher);
@@ -134,7 +135,7 @@ impl Digester {
             let is_own_source = source.is_some_and(|(site, _)| *site == *self.site);
             let id = header.1.filter(|_| header.0 == ID_HEADER.as_bytes());
             last_two = [last_two[1], id];
-            if !is_own_source && id.is_none() {
+            if !is_own_source && id.is_none() && header.0 != WITHHELD {
                 header.hash(&mut hasher);
             }
         }

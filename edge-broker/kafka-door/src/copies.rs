@@ -23,7 +23,7 @@ pub const REFUSAL_REMEDY: &str = "if this is a consumer's retry or dead letter, 
 /// What the door remembers about copies.
 #[derive(Default)]
 pub struct Copies {
-    /// The lines that were logged. There are at most five for each topic that exists.
+    /// The lines that were logged. There are at most six for each topic that exists.
     logged: Mutex<HashSet<(TopicId, &'static str)>>,
     /// Whether the log of a site has reached the level at which every gateway reads all marks.
     is_site_ready: AtomicBool,
@@ -67,7 +67,12 @@ impl CopySigns {
             return;
         };
         let is_first = !std::mem::replace(&mut self.has_copy_headers, true);
-        let is_counted = kind == CopyKind::Plain && routes.withholds_kind(kind, self.marks.verdict);
+        let is_counted = match kind {
+            CopyKind::Plain => routes.withholds_kind(kind, self.marks.verdict),
+            // The gateway that has forwarded such a record has counted it.
+            CopyKind::Marked => is_withholding,
+            CopyKind::Failed | CopyKind::Forwarded => false,
+        };
         if (is_first || is_counted) && routes.copy_kind(topic, record, self.marks).is_some() {
             self.kind.get_or_insert(kind);
             self.withheld += u64::from(is_counted);
@@ -133,7 +138,7 @@ impl Copies {
         logged.retain(|(id, _)| table.by_id(*id).is_some());
         let level = match kind {
             CopyKind::Plain => log::Level::Warn,
-            CopyKind::Failed | CopyKind::Forwarded => log::Level::Info,
+            CopyKind::Failed | CopyKind::Marked | CopyKind::Forwarded => log::Level::Info,
         };
         log::log!(
             level,
@@ -147,6 +152,10 @@ fn outcome(kind: CopyKind, is_withheld: bool) -> &'static str {
     match (kind, is_withheld) {
         (CopyKind::Failed, _) => {
             "they have error headers, so they are not published, whatever mqtt.withhold_copies says"
+        }
+        (CopyKind::Marked, _) => {
+            "they have the header edge-withheld, so they are not published, as at the gateway that \
+             they came from"
         }
         (CopyKind::Plain, true) => {
             "they are not published while mqtt.withhold_copies or mqtt.withhold_misrouted is true"

@@ -46,6 +46,7 @@ use edge_site::{
     TopicPartition, Unpacked, node_id,
 };
 use host::failure::Failure;
+use routes::Routes;
 
 pub use self::duplicates::Duplicates;
 pub use self::image::CopyNote;
@@ -142,6 +143,7 @@ impl Membership {
             let backfill = Backfill {
                 log,
                 site: self.site.clone(),
+                routes: self.routes.clone(),
                 name: format!("before {}", node_id(self.store_id)),
                 is_copy: note.is_some_and(|note| note.store_id == opened.store_id),
             };
@@ -258,6 +260,7 @@ fn old_log_config(own: &SiteConfig) -> SiteConfig {
 struct Backfill {
     log: Site,
     site: Site,
+    routes: Arc<Routes>,
     /// The writer name by which the site deduplicates messages. It contains the new store's id,
     /// because gateways cloned from one image all have the same old store id.
     name: String,
@@ -375,6 +378,7 @@ impl Backfill {
         let new_request = || Request::new(&self.site, &self.name, (from, to), &rules);
         let (mut request, mut copied) = (new_request(), 0);
         for batch in &piece.batches {
+            let viewer = self.routes.viewer_of(&to.name, batch);
             for (at, record) in Unpacked::new(batch, offset).records() {
                 match record {
                     Ok(record) if keys.as_ref().is_none_or(|keys| keys.wants(at, &record)) => {
@@ -383,7 +387,7 @@ impl Backfill {
                                 .send()
                                 .await?;
                         }
-                        request.add(at, &record, batch);
+                        request.add(at, &viewer.view(record), batch);
                     }
                     Ok(_) => {}
                     Err(error) => log::error!("a message of {} is damaged: {error}", to.name),

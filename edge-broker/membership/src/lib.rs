@@ -41,6 +41,7 @@ use cloud_sync::CentralConfig;
 use edge_site::{Member, Members, Site, SiteConfig};
 use host::failure::{Exit, Failure, Refusal};
 use peers::{Event, Identity, Key, Links, LinksConfig, Peer, Revision};
+use routes::Routes;
 use smol::channel::{Receiver, Sender, bounded};
 use smol::future::Boxed;
 use smol::lock::Semaphore;
@@ -76,6 +77,8 @@ pub struct Membership {
     retries_referee: AtomicBool,
     /// The configuration for stores that are opened in addition to the gateway's log.
     store: SiteConfig,
+    /// The routes at the start, by which the backfill finds withheld copies.
+    routes: Arc<Routes>,
     lanes: Arc<Lanes>,
     transfers: Arc<LogTransfers>,
     invitations: Mutex<Invitations>,
@@ -105,6 +108,7 @@ impl Membership {
         config: &SiteSettings,
         central: &CentralConfig,
         store: SiteConfig,
+        routes: Routes,
         site: &Site,
     ) -> Arc<Membership> {
         let store_id = site.status().await.store_id;
@@ -117,6 +121,7 @@ impl Membership {
             central: Live::new(central.clone()),
             retries_referee: AtomicBool::default(),
             store,
+            routes: Arc::new(routes),
             lanes: Arc::default(),
             transfers: Arc::default(),
             invitations: Mutex::default(),

@@ -9,11 +9,14 @@
 //!
 //! A message that another gateway forwards can look exactly like the output of a stream job. So the
 //! Kafka door, which knows the sender, stores a [`CopyVerdict`] in the batch.
+//!
+//! A record that is forwarded, archived, exported or backfilled leaves that batch and these routes
+//! behind, so a withheld one gets the header `edge-withheld` on its way out.
 
 use bytes::Bytes;
 use edge_site::RecordView;
 use edge_site::headers::{
-    CLIENT_ID, ClientMarks, CopyVerdict, SOURCE, TOPIC, TopicRules, topic_header,
+    CLIENT_ID, ClientMarks, CopyVerdict, SOURCE, TOPIC, TopicRules, WITHHELD, topic_header,
 };
 
 use crate::record::mqtt_topic;
@@ -67,6 +70,8 @@ fn original_topic<'r>(record: &RecordView<'r>) -> Option<&'r str> {
 pub enum CopyKind {
     /// A retry or a dead letter, by its error headers.
     Failed,
+    /// A record that was withheld in the log that it came from, by its `edge-withheld`.
+    Marked,
     /// A record that another gateway has forwarded, by its `edge-src`.
     Forwarded,
     /// Any other record with the client id of a publisher.
@@ -79,10 +84,11 @@ impl CopyKind {
     pub fn by_headers(record: &RecordView<'_>) -> Option<CopyKind> {
         let mut has_client_id = false;
         let mut kind = CopyKind::Plain;
-        for (name, _) in record.headers() {
+        for (name, value) in record.headers() {
             match name {
                 CLIENT_ID => has_client_id = true,
-                SOURCE => kind = CopyKind::Forwarded,
+                WITHHELD if value.is_some() => kind = CopyKind::Marked,
+                SOURCE if kind == CopyKind::Plain => kind = CopyKind::Forwarded,
                 _ if ERROR_HEADERS.iter().any(|it| name.starts_with(it)) => {
                     return Some(CopyKind::Failed);
                 }
@@ -115,7 +121,7 @@ impl Routes {
     /// Whether copies of this kind are kept from subscribers, devices and bridges.
     pub fn withholds_kind(&self, kind: CopyKind, verdict: CopyVerdict) -> bool {
         match kind {
-            CopyKind::Failed => true,
+            CopyKind::Failed | CopyKind::Marked => true,
             CopyKind::Forwarded => self.withholds_misrouted,
             CopyKind::Plain => match verdict {
                 CopyVerdict::Open => self.withholds_misrouted || self.withholds_copies,
@@ -174,6 +180,11 @@ impl Routes {
         marks: ClientMarks,
     ) -> Option<Misfit> {
         let named = mqtt_topic(record, marks.rules, || None)?;
+        match record.header(WITHHELD).filter(|_| has(record, CLIENT_ID)) {
+            Some(b"") => return Some(Misfit::Topic),
+            Some(by_key) => return Some(Misfit::Key(by_key.into())),
+            None => {}
+        }
         let client = Bytes::copy_from_slice(record.header(CLIENT_ID).unwrap_or_default());
         let (decision, _) = self.decide(&Bytes::copy_from_slice(&named), &client);
         if decision.topic != topic {
@@ -197,12 +208,26 @@ pub(crate) enum Misfit {
     Key(Box<[u8]>),
 }
 
+impl Misfit {
+    /// Whether only `edge-withheld` can tell another gateway of it. The error headers of a dead
+    /// letter already say that it belongs to another topic.
+    pub(crate) fn needs_header(&self, record: &RecordView<'_>, marks: ClientMarks) -> bool {
+        let is_plain = || CopyKind::by_headers(record) == Some(CopyKind::Plain);
+        marks.verdict == CopyVerdict::Withheld
+            && record.header(WITHHELD).is_none()
+            && (matches!(self, Misfit::Key(_)) || is_plain())
+    }
+}
+
 /// Whether a record's key has to agree with its `mqtt.topic`. That of a forwarded message need not,
 /// because the routes of another gateway have made it.
 fn is_key_checked(record: &RecordView<'_>, marks: ClientMarks) -> bool {
-    let has = |wanted| record.headers().any(|(name, _)| name == wanted);
     marks.rules == TopicRules::LastHeader
         && marks.verdict == CopyVerdict::Withheld
-        && has(CLIENT_ID)
-        && !has(SOURCE)
+        && has(record, CLIENT_ID)
+        && !has(record, SOURCE)
+}
+
+fn has(record: &RecordView<'_>, wanted: &[u8]) -> bool {
+    record.headers().any(|(name, _)| name == wanted)
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use edge_site::Header;
 use edge_site::headers::{
     CLIENT_ID, CONTENT_TYPE, CORRELATION_DATA, IMPORTED, INPUT_TOPIC, ORIGIN, PARTIAL,
-    PAYLOAD_FORMAT, READ_BY, RESERVED, RESPONSE_TOPIC, RETAIN, RULE, SPOOLED, TOPIC, VIA,
+    PAYLOAD_FORMAT, READ_BY, RESERVED, RESPONSE_TOPIC, RETAIN, RULE, SPOOLED, TOPIC, VIA, WITHHELD,
     unescaped,
 };
 
@@ -152,8 +152,17 @@ impl View<'_> {
             all.push(header(INPUT_TOPIC, input));
         }
         for (name, value) in self.record.headers() {
-            let is_replaced =
-                [RULE, ORIGIN, TOPIC, INPUT_TOPIC, READ_BY, SPOOLED, OWN_TIME].contains(&name);
+            let is_replaced = [
+                RULE,
+                ORIGIN,
+                TOPIC,
+                INPUT_TOPIC,
+                READ_BY,
+                SPOOLED,
+                OWN_TIME,
+                WITHHELD,
+            ]
+            .contains(&name);
             if !is_replaced && (kept == KeptHeaders::All || self.is_own_header(name)) {
                 all.push(Header {
                     key: Bytes::copy_from_slice(name),

@@ -27,9 +27,9 @@ use std::borrow::Cow;
 use door::rights::{Resource, is_history_name};
 use edge_site::headers::{
     CLIENT_ID, ClientMarks, EXPIRY_S, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, QOS, READ_BY,
-    RETAIN, RULE, TOPIC, TopicRules, marks_of_backfill, topic_header,
+    RETAIN, RULE, TOPIC, TopicRules, WITHHELD, marks_of_backfill, topic_header,
 };
-use edge_site::{COMMANDS_SENDER, RecordBatch, RecordView};
+use edge_site::{COMMANDS_SENDER, RecordBatch, RecordParts, RecordView};
 
 use crate::copies::Misfit;
 use crate::record::mqtt_topic;
@@ -88,6 +88,8 @@ pub struct View<'r> {
     topic: Option<Cow<'r, [u8]>>,
     rules: TopicRules,
     is_withheld_copy: bool,
+    /// Whether it needs `edge-withheld` to stay withheld in another log.
+    needs_header: bool,
     /// A further topic that guards a copy, such as its [`Routes::original_mqtt_topic`].
     original_topic: Option<Box<[u8]>>,
 }
@@ -119,12 +121,13 @@ impl Viewer<'_> {
                 record,
                 kind: Kind::Produced,
                 rules,
-                is_withheld_copy: topic.is_some()
+                is_withheld_copy: (topic.is_some() || topics.withholds(&record))
                     && self.routes.withholds_copy(self.topic, &record, self.marks),
+                needs_header: false,
                 topic: topic.or_else(|| dollar_topic(&record, rules)),
                 original_topic: self.routes.original_mqtt_topic(&record),
             };
-            return self.without_doubtful_topic(view, self.marks);
+            return self.with_misfit(view, self.marks);
         }
         let mut view = View::of_own(record);
         if view.kind == Kind::Copied {
@@ -134,18 +137,21 @@ impl Viewer<'_> {
             view.topic = view
                 .topic
                 .or_else(|| self.by_route(&record, marks.rules).map(Cow::Owned));
-            return self.without_doubtful_topic(view, marks);
+            return self.with_misfit(view, marks);
         }
         view
     }
 
     /// A copy under another key lies among the true messages of its header's topic. Rules and
     /// uplinks must not take it for one of them. The denials of both topics cover it.
-    fn without_doubtful_topic<'r>(&self, mut view: View<'r>, marks: ClientMarks) -> View<'r> {
+    fn with_misfit<'r>(&self, mut view: View<'r>, marks: ClientMarks) -> View<'r> {
         if view.is_withheld_copy
-            && let Some(Misfit::Key(by_key)) = self.routes.misfit(self.topic, &view.record, marks)
+            && let Some(misfit) = self.routes.misfit(self.topic, &view.record, marks)
         {
-            (view.topic, view.original_topic) = (None, Some(by_key));
+            view.needs_header = misfit.needs_header(&view.record, marks);
+            if let Misfit::Key(by_key) = misfit {
+                (view.topic, view.original_topic) = (None, Some(by_key));
+            }
         }
         view
     }
@@ -192,6 +198,7 @@ impl<'r> View<'r> {
             topic,
             rules,
             is_withheld_copy: false,
+            needs_header: false,
             original_topic: None,
         }
     }
@@ -300,6 +307,19 @@ impl<'r> View<'r> {
     pub fn is_withheld(&self) -> bool {
         self.is_withheld_copy
             || self.topic.is_none() && named_topic(&self.record, self.rules).is_some()
+    }
+
+    /// The value of the header `edge-withheld`, if the record has to get it when it leaves its log.
+    pub fn withheld_header(&self) -> Option<&[u8]> {
+        let by_key = self.original_topic.as_deref();
+        self.needs_header.then(|| by_key.unwrap_or_default())
+    }
+
+    /// The record's key, value and headers, as they leave its log.
+    pub fn outgoing_parts(&self) -> RecordParts<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)>> {
+        let view: &View<'_> = self;
+        let added = view.withheld_header().map(|value| (WITHHELD, Some(value)));
+        view.record.parts().followed_by(added)
     }
 
     /// Whether the record is imported history, or was made of that.

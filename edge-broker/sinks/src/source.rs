@@ -123,9 +123,12 @@ impl Source {
         let mut builder = BatchBuilder::new(Compression::None);
         let push = |stored: &Stored| {
             builder.push(&stored.record);
-            let batch = match stored.batch.as_ref().is_none_or(RecordBatch::is_of_client) {
-                true => builder.build(stored.offset, -1).of_client(),
-                false => builder.build(stored.offset, -1),
+            let batch = builder.build(stored.offset, -1);
+            let batch = match stored.batch.as_ref().map(RecordBatch::client_marks) {
+                Some(None) => batch,
+                marks => batch
+                    .of_client()
+                    .with_marks(marks.flatten().unwrap_or_default()),
             };
             let mut part = Part::of(Span {
                 tp: chunk.topic.partition(chunk.partition),

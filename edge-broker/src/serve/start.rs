@@ -98,7 +98,9 @@ async fn start_on_log(
         // Messages from before this gateway joined must precede all new ones from the doors.
         site.hold_appends();
     }
-    let membership = Membership::start(data, &config.site, central, store, &site).await;
+    let routes = Routes::compile(&site.name(), &config.routes);
+    let routes = routes.map_err(|error| mqtt_failure(config, &error.into()))?;
+    let membership = Membership::start(data, &config.site, central, store, routes, &site).await;
     let membership = parts.add(Stage::Links, membership);
     let users = Users::start(&site, &config.account_settings()).await;
     let users = parts.add(Stage::Admin, users);

@@ -612,6 +612,7 @@ impl World {
         let packing = Packing {
             compression: Compression::None,
             source: None,
+            withheld: None,
             corrections: self.corrections(),
             read_to: 0,
         };

@@ -188,7 +188,8 @@ impl Export {
 fn message_of(found: &Found<'_>) -> Message {
     let (record, name) = (&found.view.record, &found.topic.name);
     let position = (found.position.partition.partition, record.offset);
-    let message = Message::exact(name, position, found.time_ms, record.parts(), Blob::new);
+    let parts = found.view.outgoing_parts();
+    let message = Message::exact(name, position, found.time_ms, parts, Blob::new);
     message.with_mqtt_topic(found.view)
 }
 

@@ -261,6 +261,7 @@ pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
     let (id, before, count, mut batches) = packed.await?;
     if site.knows_marks().await {
         // Whether they are published is up to `--publish`, also in another topic than their own.
+        // A copy that was withheld in its log says so in a header.
         let marks = ClientMarks {
             verdict: CopyVerdict::Published,
             rules: TopicRules::LastHeader,

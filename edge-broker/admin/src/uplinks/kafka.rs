@@ -24,6 +24,7 @@ pub(super) fn start(
         cursor: from.cursor,
         clock: from.clock.clone(),
         grown_limit: Box::new(from.broker.grown_limit()),
+        routes: from.broker.routes_now(),
     };
     let client = CloudSync::start(config.clone(), context);
     extras.commands = (config.commands.is_on()).then(|| client.fetch_commands(encode));

@@ -6,6 +6,7 @@ use edge_site::{
     RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
 };
 use host::failure::Failure;
+use routes::View;
 
 use super::{RETRY_PAUSE, hash};
 
@@ -55,12 +56,12 @@ impl<'b> Request<'b> {
 
     /// Adds a record, using its old offset as the deduplication number. Commands from central are
     /// skipped.
-    pub fn add(&mut self, offset: i64, record: &RecordView<'_>, batch: &RecordBatch) {
-        let from_client = batch.is_of_client();
+    pub fn add(&mut self, offset: i64, view: &View<'_>, batch: &RecordBatch) {
+        let (record, from_client) = (&view.record, batch.is_of_client());
         let to = self.to.partition(self.partition_for(record));
         let mut headers = match self.to.is_internal() {
             true => record.headers().collect(),
-            false if from_client => untrusted(record, batch),
+            false if from_client => untrusted(view, batch),
             false => without_subscribers(record),
         };
         if !from_client && headers.contains(&(CLIENT_ID, Some(COMMANDS_SENDER))) {
@@ -143,11 +144,8 @@ fn count_too_large(site: &Site, to: &Topic, count: usize) {
 
 /// Returns the headers of a Kafka client's record, marked so that readers do not trust them
 /// although the record is now in a batch built by the gateway.
-fn untrusted<'r>(
-    record: &RecordView<'r>,
-    batch: &RecordBatch,
-) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
-    let mut headers: Vec<_> = record.headers().collect();
+fn untrusted<'r>(view: &'r View<'_>, batch: &RecordBatch) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
+    let mut headers: Vec<_> = view.outgoing_parts().headers.collect();
     headers.retain(|(name, _)| *name != READ_BY);
     headers.insert(0, (ORIGIN, Some(origin_of_backfill(batch.marks()))));
     headers

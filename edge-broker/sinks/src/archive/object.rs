@@ -73,18 +73,18 @@ impl Builder {
 
 impl Encoder for Builder {
     fn push(&mut self, coordinates: Coordinates<'_>, view: &View<'_>) -> Pushed {
-        let record = &view.record;
+        let parts = || view.outgoing_parts();
         let (day, before) = (Day::of(coordinates.timestamp_ms), self.bytes());
         if let Some((first_day, bytes_max)) = self.latest_ms.map(Day::of).zip(self.bytes_max) {
             let names = coordinates.topic.len() + coordinates.mqtt_topic.map_or(0, <[u8]>::len);
-            let headers = record.headers().len() * HEADER_BYTES_FIXED;
-            let line_bytes_max = LINE_BYTES_FIXED + headers + 2 * (record.parts().bytes() + names);
+            let headers = parts().headers.count() * HEADER_BYTES_FIXED;
+            let line_bytes_max = LINE_BYTES_FIXED + headers + 2 * (parts().bytes() + names);
             if day > first_day || before + line_bytes_max > bytes_max {
                 return Pushed::Full;
             }
         }
         self.latest_ms = self.latest_ms.max(Some(coordinates.timestamp_ms));
-        let written = line::write(&mut self.out, coordinates, || record.parts());
+        let written = line::write(&mut self.out, coordinates, parts);
         let written = written.and_then(|()| self.out.write_all(b"\n"));
         written.expect("memory takes every write");
         Pushed::Taken(self.bytes() - before)

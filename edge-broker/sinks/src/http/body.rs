@@ -162,7 +162,7 @@ impl Builder {
                     site,
                     ..coordinates
                 },
-                || record.parts(),
+                || view.outgoing_parts(),
             );
             written.expect("memory takes every write");
         };

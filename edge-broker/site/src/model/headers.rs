@@ -71,6 +71,9 @@ reserved! {
     SPOOLED = b"edge-spooled";
     /// Marks imported history, and what a rule has made of it. It is never published.
     IMPORTED = b"edge-imported";
+    /// Marks a withheld copy that has left its log. The value is the other MQTT topic that its key
+    /// stands for, or empty.
+    WITHHELD = b"edge-withheld";
     /// The id of a command from central, on the command and on its receipt.
     COMMAND = b"edge-command";
     /// The id by which central can recognise a duplicate.
