@@ -5,6 +5,7 @@ mod books;
 mod model;
 mod prompts;
 mod spared;
+mod waiting;
 
 use self::books::*;
 use test_support::burst::{PUBLISHERS, received_of_burst};
@@ -23,6 +24,12 @@ fn absent_subscriber(gateway: &Gateway, id: &str, filter: &str) {
 fn publish(gateway: &Gateway, topic: &str, count: usize) {
     let numbers = (0..count).map(|number| number.to_string());
     gateway.publish_each(&Hello::v5("sensor"), topic, numbers);
+}
+
+/// Publishes more than a full `SMALL_STORE` keeps for a session.
+fn publish_large(gateway: &Gateway, topic: &str, count: usize) {
+    let payloads = (0..count).map(|_| "x".repeat(2_800_000 / count));
+    gateway.publish_each(&Hello::v5("sensor"), topic, payloads);
 }
 
 fn waits(gateway: &Gateway, id: &str, count: u64) {
@@ -165,7 +172,7 @@ fn a_full_store_degrades_the_gateway_only_if_somebody_awaited_what_it_dropped() 
     let status = expect_ledger(&gateway, &[]);
     assert!(counts(&status, |_, _| true)["storage_full"] > 0);
     assert!(!has_drop_alarm(&status));
-    publish(&gateway, "plant/temp", 7);
+    publish_large(&gateway, "plant/temp", 7);
     fill_store(&gateway);
     let status = expect_ledger(&gateway, &[("overwritten_unread", 7)]);
     assert!(has_drop_alarm(&status));
@@ -183,9 +190,8 @@ fn a_subscriber_that_catches_up_between_kept_messages_has_its_gap_counted() {
     gateway.command("topic set kept edge.when_full=refuse");
     let mut device = gateway.connect(&Hello::v3("device"));
     for _ in 0..50 {
-        device.publish_acked("plant/temp", b"21");
+        device.publish_acked("plant/temp", &[7; 60_000]);
         device.publish_acked("kept", &[7; 20_000]);
-        device.publish_acked("bulk", &[7; 60_000]);
     }
     // No read for the subscriber gets past these, to where the removal ends.
     (0..20).for_each(|_| _ = device.publish_acked("kept", &[7; 20_000]));

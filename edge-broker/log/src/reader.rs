@@ -135,6 +135,11 @@ impl<D: Disk> Reader<D> {
         Ok(left)
     }
 
+    /// Whether a record is neither below the start of its partition nor thinned out.
+    pub fn keeps(&self, partition: TopicPartition, offset: i64) -> bool {
+        self.shared.catalog().keeps(partition, offset)
+    }
+
     /// Removals by partition. The map is the same allocation until the next removal.
     pub fn removals(&self) -> Arc<BTreeMap<TopicPartition, Removal>> {
         self.shared.catalog().removals.clone()

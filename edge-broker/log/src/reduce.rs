@@ -25,6 +25,12 @@ pub fn is_thinned(partition: TopicPartition, batch: &[u8], kept: &KeptBatches) -
     found.is_some_and(|(kept, it)| kept.bytes_of(it.base_offset..it.next_offset()) == Some(0))
 }
 
+/// Whether a reader may lack a batch that is thinned out.
+pub fn is_missed(partition: TopicPartition, batch: &[u8], kept: &KeptBatches) -> bool {
+    let found = kept.get(&partition).zip(slice_index::batch_location(batch));
+    found.is_some_and(|(kept, it)| it.base_offset < kept.missed_below)
+}
+
 /// A control entry that begins with these bytes says when the batches of its frame were accepted.
 /// So it stays with them.
 pub const DATE_PREFIX: [u8; 2] = [11, 33];

@@ -239,7 +239,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Sets the batches that stay in the partitions that are thinned. The others in those ranges
-    /// are removed without a [`Removal`](crate::Removal), so no reader may need them.
+    /// are removed, and only those that a reader may lack give a [`Removal`](crate::Removal).
     pub fn set_kept(&mut self, kept: crate::KeptBatches) {
         self.shared.catalog_mut().set_kept(kept);
         self.upkeep.check_again();

@@ -70,7 +70,7 @@ pub use model::topics::{
     Topic, TopicConfig, TopicSetting, TopicTable, TopicWhenFull, Values, WhenFull,
     check_partitions, check_topic_name, is_internal,
 };
-pub use model::waiting::Waiting;
+pub use model::waiting::{Findings, Holder, WaitingBatch};
 pub use shell::damaged_read::{Reading, next_readable, read_up_to_damage};
 pub use shell::frame_reader::FrameReader;
 pub use shell::site::NAME_FILE;

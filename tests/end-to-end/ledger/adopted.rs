@@ -7,7 +7,7 @@ use test_support::mqtt::SOON;
 use test_support::wait_until;
 
 use super::books::*;
-use super::{absent_subscriber, publish, waits};
+use super::{absent_subscriber, publish, publish_large, waits};
 
 /// Seven messages wait for a session at the follower, which fails. The leader adopts the session
 /// only after `meanwhile`, and has to count so many under this cause.
@@ -15,7 +15,7 @@ fn adopt_after(meanwhile: impl Fn(&Network, &Gateway), cause: &str, count: u64) 
     let network = Network::new();
     let (leader, follower) = network.pair(&format!("{SMALL_STORE}[mqtt]\nwill_after_s = 3600"));
     absent_subscriber(&follower, "hmi", "plant/#");
-    publish(&follower, "plant/temp", 7);
+    publish_large(&follower, "plant/temp", 7);
     waits(&follower, "hmi", 7);
     follower.kill9();
     meanwhile(&network, &leader);

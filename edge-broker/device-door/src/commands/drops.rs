@@ -27,14 +27,13 @@ impl Commands {
     /// Returns how many commands in memory have lost their records to a removal. Commands that
     /// existed only in the log are counted as a gap.
     fn take_removed(&self, topic: TopicId, last_frame: u64) -> u64 {
-        let is_gone = |position: LogPosition| {
-            let start = self.site.marks(position.partition).map(|marks| marks.start);
-            position.partition.topic == topic
-                && position.frame <= last_frame
-                && start.is_none_or(|start| position.offset < start)
-        };
         // The commands of a deleted topic are counted individually when the device resumes reading.
         let exists = self.site.topics().by_id(topic).is_some();
+        let is_gone = |position: LogPosition| {
+            position.partition.topic == topic
+                && position.frame <= last_frame
+                && !(exists && self.site.keeps(position))
+        };
         let mut count = 0;
         for mailbox in lock(&self.mailboxes).iter() {
             count += mailbox.take_removed(is_gone);

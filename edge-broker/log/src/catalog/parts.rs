@@ -212,6 +212,13 @@ impl Catalog {
         self.kept = Arc::new(all);
     }
 
+    /// Whether a record is neither below the start of its partition nor thinned out.
+    pub fn keeps(&self, partition: TopicPartition, offset: i64) -> bool {
+        let kept = self.kept.get(&partition);
+        let kept_bytes = kept.and_then(|it| it.bytes_of(offset..offset + 1));
+        offset >= start_of(&self.starts, partition) && kept_bytes != Some(0)
+    }
+
     /// The numbers of the slices that have records below the start of a partition.
     pub fn with_dead_records(&self) -> BTreeSet<u64> {
         let dead = self.parts.iter().flat_map(|(partition, parts)| {
@@ -223,11 +230,15 @@ impl Catalog {
     }
 
     /// Records that retention dropped a whole slice, with its records of every partition. Records
-    /// that were only thinned out are not noted, because no reader misses them.
+    /// that were thinned out are noted only if a reader may lack them.
     pub fn note_dropped(&mut self, number: u64) {
         let last_index = self.get(number).map_or(0, SliceEntry::last_index);
         let mut parts = self.parts_of(number);
-        parts.retain(|part| part.first_offset < start_of(&self.starts, part.partition));
+        parts.retain(|part| {
+            let kept = self.kept.get(&part.partition);
+            let missed_below = kept.map_or(0, |it| it.missed_below);
+            part.first_offset < start_of(&self.starts, part.partition).max(missed_below)
+        });
         for part in parts {
             self.note_taken([(part.partition, last_index)]);
             self.note_removal(part.partition, last_index);

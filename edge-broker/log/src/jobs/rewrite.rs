@@ -12,7 +12,7 @@ use crate::compaction::filter::{Filter, Remainder};
 use crate::compaction::markers::Emptied;
 use crate::copy::{self, Plan};
 use crate::opened::Opened;
-use crate::reduce::{is_dead, is_thinned, reduced};
+use crate::reduce::{is_dead, is_missed, is_thinned, reduced};
 use crate::scan::Found;
 use crate::shared::Shared;
 use crate::slice_index::SliceIndex;
@@ -22,11 +22,11 @@ use crate::{Disk, DiskError, KeptBatches, TopicPartition};
 /// For each partition that has lost records in a rewrite, the last frame that they were in.
 #[derive(Default)]
 pub struct Removed {
-    /// The records below the start offset.
+    /// The records below the start offset, and the thinned ones that a reader may lack.
     pub taken: BTreeMap<TopicPartition, u64>,
     /// The records that compaction removed.
     pub compacted: BTreeMap<TopicPartition, u64>,
-    /// The records between the batches that stay in a thinned range.
+    /// The other records between the batches that stay in a thinned range.
     pub thinned: BTreeMap<TopicPartition, u64>,
 }
 
@@ -134,11 +134,12 @@ fn reduce(
 ) -> Option<Found> {
     let (index, term) = (frame.envelope.index, frame.envelope.term);
     frame.data = reduced(&frame.data, term, |partition, batch, builder| {
-        if is_dead(partition, batch, starts) {
+        let is_thinned = is_thinned(partition, batch, kept);
+        if is_dead(partition, batch, starts) || is_thinned && is_missed(partition, batch, kept) {
             removed.borrow_mut().taken.insert(partition, index);
             return;
         }
-        if is_thinned(partition, batch, kept) {
+        if is_thinned {
             removed.borrow_mut().thinned.insert(partition, index);
             return;
         }

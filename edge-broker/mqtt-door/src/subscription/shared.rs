@@ -267,8 +267,7 @@ impl Group {
 
     /// The filter without `$share/NAME/`.
     pub(crate) fn topic_filter(&self) -> Bytes {
-        let inner = self.filter.splitn(3, |byte| *byte == b'/').nth(2);
-        self.filter.slice_ref(inner.unwrap_or_default())
+        self.filter.slice_ref(topic_filter_of(&self.filter))
     }
 
     /// Drops the unfinished messages at the end of a distribution, and returns the frame of each.
@@ -545,6 +544,12 @@ pub(crate) fn client_id(filter: &[u8]) -> Bytes {
 /// Returns the filter in a group's pseudo client id, or `None` for the id of a real client.
 pub(crate) fn filter_of(client_id: &[u8]) -> Option<&[u8]> {
     client_id.strip_prefix(b"\0")
+}
+
+/// The `FILTER` of `$share/NAME/FILTER`.
+pub(crate) fn topic_filter_of(shared: &[u8]) -> &[u8] {
+    let inner = shared.splitn(3, |byte| *byte == b'/').nth(2);
+    inner.unwrap_or_default()
 }
 
 /// Whether `client_id` is the pseudo client id of a group.

@@ -14,7 +14,8 @@
 //!               it is full nor when it has less left than the store wants
 //! shortage      a single gateway first deletes what nobody needs, see `history`
 //! ```
-//! All of these but expiry pass over the small topics that matter most, see `spared`.
+//! All of these but expiry pass over the small topics that matter most, see `spared`. A full store
+//! also deletes around the messages that wait for sessions, see `around`.
 //!
 //! A full store deletes nothing from a compacted topic, even if central has it, because such a
 //! topic holds current state. A `compact,delete` topic expires only by its own settings.
@@ -32,10 +33,12 @@
 //! `expiry` module expires single batches sooner, but only if no uplink holds them. Ages are
 //! measured in running time (see `age`), so wall clocks and client timestamps do not affect them.
 
+mod around;
 pub(crate) mod expiry;
 pub(crate) mod forecast;
 mod history;
 mod spared;
+mod waiting;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -43,6 +46,7 @@ use edge_log::{PartitionSpan, SliceInfo, TopicPartition, Usage};
 
 pub use self::expiry::Expired;
 pub(crate) use self::history::{Reuse, frames_to_search};
+pub(crate) use self::waiting::Waiting;
 use crate::core::compaction;
 use crate::model::age::Moment;
 use crate::model::{
@@ -78,8 +82,12 @@ pub type Moves = BTreeMap<TopicPartition, (i64, Option<LossCause>)>;
 pub struct Plan {
     /// The starts below which all records are deleted.
     pub moves: Moves,
-    /// The starts below which only the messages that wait for sessions stay.
+    /// The starts below which only the messages that wait for sessions stay, in a shortage.
     pub thinned: Moves,
+    /// The same in a full store.
+    pub around: Moves,
+    /// The last frame of the slices that a full store takes from, or would like to.
+    pub reached_frame: u64,
     /// Whether the store is full, so that the plan must not wait for the next frame.
     pub urgent: bool,
     /// Whether topics set to `refuse` reject appends, because too little space can be freed.
@@ -97,7 +105,7 @@ pub struct Plan {
 
 /// Decides what retention deletes in this situation.
 pub fn plan(situation: &Situation<'_>) -> Plan {
-    plan_for_slices(situation, 0, 0, None)
+    plan_for_slices(situation, 0, 0, None, &Waiting::default())
 }
 
 /// Like `plan`, for a store that closes slices before they reach `slice_bytes`. Such a slice
@@ -108,16 +116,10 @@ pub(crate) fn plan_for_slices(
     situation: &Situation<'_>,
     slice_bytes: u64,
     obsolete_bytes: u64,
-    reuse: Option<Reuse<'_>>,
+    reuse: Option<Reuse>,
+    waiting: &Waiting,
 ) -> Plan {
-    let mut planner = Planner {
-        situation,
-        reuse,
-        plan: Plan::default(),
-        freed_bytes: 0,
-        ends: ends_of_overwritten(situation),
-        spared: HashSet::new(),
-    };
+    let mut planner = Planner::new(situation, reuse, waiting);
     planner.expire(slice_bytes);
     planner.plan.kept_bytes = planner.pinned_bytes();
     let usage = situation.usage;
@@ -127,6 +129,11 @@ pub(crate) fn plan_for_slices(
         planner.make_room(lacking, obsolete_bytes);
     }
     planner.plan
+}
+
+/// The bytes that a full store may keep of the single messages that wait for sessions.
+pub(crate) fn waiting_bytes_max(situation: &Situation<'_>, waiting: &Waiting) -> u64 {
+    Planner::new(situation, None, waiting).parts_to_spare().1
 }
 
 /// The records that a full store may delete. Each variant includes those before it.
@@ -141,7 +148,10 @@ enum Reach {
 #[derive(Clone)]
 struct Planner<'a> {
     situation: &'a Situation<'a>,
-    reuse: Option<Reuse<'a>>,
+    reuse: Option<Reuse>,
+    waiting: &'a Waiting,
+    /// Whether the plan ends at a slice that has to be searched first.
+    awaits_search: bool,
     plan: Plan,
     freed_bytes: u64,
     /// The result of `ends_of_overwritten`, by slice number and partition.
@@ -173,7 +183,7 @@ fn add_move(moves: &mut Moves, tp: TopicPartition, start: i64, loss: Option<Loss
 }
 
 /// Whether any of the slice was not overwritten by later slices.
-fn is_valid(slice: &SliceInfo) -> bool {
+pub(crate) fn is_valid(slice: &SliceInfo) -> bool {
     slice.first_index <= slice.last_index
 }
 
@@ -199,6 +209,19 @@ fn ends_of_overwritten(situation: &Situation<'_>) -> HashMap<(u64, TopicPartitio
 }
 
 impl<'a> Planner<'a> {
+    fn new(situation: &'a Situation<'a>, reuse: Option<Reuse>, waiting: &'a Waiting) -> Self {
+        Planner {
+            situation,
+            reuse,
+            waiting,
+            awaits_search: false,
+            plan: Plan::default(),
+            freed_bytes: 0,
+            ends: ends_of_overwritten(situation),
+            spared: HashSet::new(),
+        }
+    }
+
     /// Returns the parts of all closed slices, oldest first.
     fn parts(&self) -> impl Iterator<Item = Part<'a>> {
         self.parts_of(|slice| slice.sealed)
@@ -245,29 +268,29 @@ impl<'a> Planner<'a> {
             u64::from(!usage.filesystem_full) * wanted_bytes.saturating_sub(left_bytes)
         };
         self.freed_bytes = self.dead_bytes();
-        self.spared = self.parts_to_spare();
+        (self.spared, _) = self.parts_to_spare();
         let mut held_back_bytes = 0;
         if usage.filesystem_full || own_shortfall(0) < lacking {
             held_back_bytes = self.yield_to_other_files(lacking);
         }
         if own_shortfall(0) > 0 {
-            self.take(own_shortfall(0), Reach::Delivered);
+            self.take_around_sessions(own_shortfall(0), Reach::Delivered);
         }
         let own_lacking = own_shortfall(self.compacted_soon_bytes(obsolete_bytes));
         let mut reach = Reach::Delivered;
         if own_lacking > 0 {
             reach = Reach::Oldest;
-            self.take(own_lacking, Reach::Overdue);
-            self.take(own_lacking, reach);
+            self.take_around_sessions(own_lacking, Reach::Overdue);
+            self.take_around_sessions(own_lacking, reach);
             if self.freed_bytes + self.droppable_soon_bytes(reach) < own_lacking {
                 // No append is refused for the sake of a record that has another copy.
                 let spared = std::mem::take(&mut self.spared);
-                self.take(own_lacking, Reach::Delivered);
+                self.take_around_sessions(own_lacking, Reach::Delivered);
                 self.spared = spared;
             }
         }
         let soon_bytes = self.droppable_soon_bytes(reach) + held_back_bytes;
-        self.plan.refuse = self.freed_bytes + soon_bytes < lacking;
+        self.plan.refuse = self.freed_bytes + soon_bytes < lacking && !self.awaits_search;
         self.plan.harms = self.harms();
         self.plan.makes_room = self.freed_bytes > 0;
     }
@@ -342,7 +365,8 @@ impl<'a> Planner<'a> {
             loss.is_some() && held_from.is_some_and(|mark| start > mark)
         };
         let is_refused = self.plan.refuse && state.topics.values().any(refuses);
-        is_refused || self.plan.moves.iter().any(drops_held)
+        let mut moves = self.plan.moves.iter().chain(&self.plan.around);
+        is_refused || moves.any(drops_held)
     }
 
     /// Whether `part` lies below the planned start offset or its topic has been deleted.
@@ -480,20 +504,30 @@ impl<'a> Planner<'a> {
             if self.freed_bytes >= lacking && lacking > 0 {
                 return;
             }
-            let loss = |part: &Part<'_>| self.loss_of(part, reach);
-            let before = self.freed_in_slice(parts, |_| false);
-            let after = self.freed_in_slice(parts, |part| loss(part).is_some());
-            if after <= before {
-                continue;
-            }
-            let deleted = parts.iter().filter(|part| !self.is_dead(part));
-            let deleted: Vec<_> = deleted.filter_map(|p| Some((p, loss(p)?))).collect();
-            for (part, loss) in deleted {
-                let start = self.start_without(part);
-                add_move(&mut self.plan.moves, part.span.partition, start, loss);
-            }
-            self.freed_bytes += after - before;
+            self.take_slice(parts, reach);
         }
+    }
+
+    /// Plans the deletion of those parts of one slice that may go, if that frees any space.
+    fn take_slice(&mut self, parts: &[Part<'_>], reach: Reach) {
+        let gain = self.gain_in_slice(parts, reach);
+        if gain == 0 {
+            return;
+        }
+        let deleted = parts.iter().filter(|part| !self.is_dead(part));
+        let deleted = deleted.filter_map(|part| Some((part, self.loss_of(part, reach)?)));
+        for (part, loss) in deleted.collect::<Vec<_>>() {
+            let start = self.start_without(part);
+            add_move(&mut self.plan.moves, part.span.partition, start, loss);
+        }
+        self.freed_bytes += gain;
+    }
+
+    /// The bytes that the deletion of those parts of one slice that may go would free.
+    fn gain_in_slice(&self, parts: &[Part<'_>], reach: Reach) -> u64 {
+        let before = self.freed_in_slice(parts, |_| false);
+        let after = self.freed_in_slice(parts, |part| self.loss_of(part, reach).is_some());
+        after.saturating_sub(before)
     }
 }
 

@@ -404,6 +404,11 @@ impl Clients {
         mark.unwrap_or(self.looked_to)
     }
 
+    /// The first frame that a session may still need.
+    pub fn first_frame(&self, session: &ClientSession) -> u64 {
+        session.place.unwrap_or(self.mark_of(session.gateway))
+    }
+
     /// All sessions by the id of their client.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &ClientSession)> {
         let all = self.by_id.iter();

@@ -285,6 +285,16 @@ pub enum Control {
         /// The cause under which unforwarded records count as lost, if they do.
         loss: Option<LossCause>,
     },
+    /// Like [`Overwritten`](Control::Overwritten), but messages that wait for sessions stay in their
+    /// frames, as after [`Thinned`](Control::Thinned).
+    OverwrittenAround {
+        /// New start of each partition.
+        starts: Vec<(TopicPartition, i64)>,
+        /// The cause under which unforwarded records count as lost, if they do.
+        loss: Option<LossCause>,
+        /// Whether central or the readers of a compacted topic still needed the lost records.
+        is_awaited: bool,
+    },
 }
 
 impl Control {
@@ -325,6 +335,7 @@ impl Control {
             Control::SetBack { .. } => Level::TENTH,
             Control::Resend(_) => Level::TENTH,
             Control::Late(_) | Control::Thinned { .. } => Level::DELIVERIES,
+            Control::OverwrittenAround { .. } => Level::TWELFTH,
         }
     }
 

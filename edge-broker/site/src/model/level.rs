@@ -34,7 +34,7 @@ impl Level {
     /// Marks late frames, and stores what MQTT sessions have had beyond their positions.
     pub(crate) const DELIVERIES: Level = Level(11);
     /// Stores which frames a subscription is owed from the separation in which it was made, and
-    /// copies of last values.
+    /// copies of last values. A full log keeps the messages that wait for sessions.
     pub(crate) const TWELFTH: Level = Level(12);
     /// The level of this program.
     pub const NEWEST: Level = Level::TWELFTH;

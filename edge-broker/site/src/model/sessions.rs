@@ -68,9 +68,19 @@ impl Sessions {
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Session, LogPosition)> {
         let sessions = self.by_client.iter();
         sessions.map(|(client, session)| {
-            let mark = || LogPosition::start_of(self.mark_of(self.gateway_of(client)));
-            (client.as_str(), session, session.place.unwrap_or_else(mark))
+            let position = self.position_of(client, session);
+            (client.as_str(), session, position)
         })
+    }
+
+    /// The position of a client's session.
+    pub(crate) fn position(&self, client: &str) -> Option<LogPosition> {
+        Some(self.position_of(client, self.get(client)?))
+    }
+
+    fn position_of(&self, client: &str, session: &Session) -> LogPosition {
+        let mark = || LogPosition::start_of(self.mark_of(self.gateway_of(client)));
+        session.place.unwrap_or_else(mark)
     }
 
     /// The gateway that has a session. 0 means that none has it, or its site has one gateway.

@@ -209,6 +209,12 @@ impl State {
         kept_from.unwrap_or_else(|| self.partition(tp).map_or(0, |marks| marks.start))
     }
 
+    /// The partitions of which the store keeps batches below the start, each with that start.
+    pub(crate) fn thinned(&self) -> impl Iterator<Item = (TopicPartition, i64)> {
+        let thinned = self.holes.kept_from.keys();
+        thinned.filter_map(|&tp| Some((tp, self.partition(tp)?.start)))
+    }
+
     /// The first stored offsets of all partitions, for the store.
     pub fn starts(&self) -> BTreeMap<TopicPartition, i64> {
         let starts = self.topics.iter().flat_map(|(&topic, state)| {
@@ -360,6 +366,11 @@ impl State {
                 is_awaited,
             } => self.overwrite(starts, loss, is_awaited, applied),
             Control::Thinned { starts, loss } => self.thin(starts, loss, applied),
+            Control::OverwrittenAround {
+                starts,
+                loss,
+                is_awaited,
+            } => self.overwrite_around(starts, loss, is_awaited, applied),
             Control::Forwarded { progress } => self.move_marks(CENTRAL, progress, applied),
             Control::CursorsDeclared { .. } | Control::Cursor { .. } | Control::Planned { .. } => {
                 self.apply_to_cursors(control, applied);

@@ -76,7 +76,7 @@ pub(crate) enum Event {
     CheckpointSaved(u64, Result<(), PersistError>),
     Report(Box<Usage>),
     /// The messages that were found to wait for sessions.
-    Waiting(Box<crate::model::waiting::Waiting>),
+    Findings(Box<crate::model::waiting::Findings>),
     Maintained(Box<Maintained>),
     Fetched(Vec<Entry>),
     /// A message from the gateway with this store id.

@@ -34,6 +34,7 @@ pub(crate) trait LogReader: StoredLog {
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError>;
     fn frames_left(&self, from: u64, to: u64, bytes_max: usize) -> Result<FramesLeft, ReadError>;
     fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>>;
+    fn keeps(&self, tp: TopicPartition, offset: i64) -> bool;
     fn first_index(&self) -> u64;
     fn end_at(&self, tp: TopicPartition, from: i64, index: u64) -> Result<i64, ReadError>;
     fn offset_for_timestamp(
@@ -91,6 +92,10 @@ impl<D: Disk> LogReader for Reader<D> {
 
     fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>> {
         Reader::removals(self)
+    }
+
+    fn keeps(&self, tp: TopicPartition, offset: i64) -> bool {
+        Reader::keeps(self, tp, offset)
     }
 
     fn first_index(&self) -> u64 {

@@ -249,7 +249,10 @@ impl SiteThread {
                 self.core.handle_checkpoint_saved(now, index, &outcome);
             }
             Event::Report(usage) => self.handle_report(now, *usage),
-            Event::Waiting(found) => self.core.handle_waiting(*found),
+            Event::Findings(found) => {
+                self.core.handle_findings(now, *found);
+                self.follow_search();
+            }
             Event::Maintained(maintained) => self.core.handle_maintained(now, &maintained),
             Event::Referee(answer) => self.core.handle_referee(now, answer),
             Event::Promote => self.core.promote_by_hand(now),

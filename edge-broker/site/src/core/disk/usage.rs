@@ -4,7 +4,7 @@ use alarm_codes::AlarmCode;
 use edge_log::{StoreConfig, Usage};
 
 use super::Disk;
-use crate::core::retention::{Plan, Reuse, Situation, plan_for_slices};
+use crate::core::retention::{Plan, Reuse, Situation, plan_for_slices, waiting_bytes_max};
 use crate::core::{Outbox, Output, Replica, Room, compaction};
 use crate::model::Now;
 
@@ -41,18 +41,35 @@ impl Disk {
         self.filesystem_full = self.usage.filesystem_full;
         let mut wanted_bytes = replica.config.site.store.wanted_bytes();
         self.update_search(replica);
+        self.limit_waiting(now, replica);
         if let Some(shortage) = self.usage.shortage {
             // A small log must not lose much of its history only to have space in advance.
             wanted_bytes = wanted_bytes.min(shortage.limit_bytes / 32 + 1);
         }
         let planned = self.plan(now, &self.usage, wanted_bytes, replica);
+        self.search_for(&planned, replica);
         self.full = planned.refuse;
         (self.harms, self.pinned_bytes) = (planned.harms, planned.kept_bytes);
         planned
     }
 
-    fn plan(&self, now: Now, usage: &Usage, wanted_bytes: u64, replica: &Replica) -> Plan {
-        let situation = Situation {
+    /// Gives up the sessions whose waiting messages a full log has no room for.
+    pub(super) fn limit_waiting(&mut self, now: Now, replica: &Replica) {
+        if self.search.found.bytes() > 0 {
+            let situation = self.situation(now, &self.usage, 0, replica);
+            let bytes_max = waiting_bytes_max(&situation, &self.search.found);
+            self.search.found.limit_to(bytes_max, &replica.state);
+        }
+    }
+
+    fn situation<'a>(
+        &self,
+        now: Now,
+        usage: &'a Usage,
+        wanted_bytes: u64,
+        replica: &'a Replica,
+    ) -> Situation<'a> {
+        Situation {
             state: &replica.state,
             usage,
             now: replica.moment(now),
@@ -60,13 +77,23 @@ impl Disk {
             forwarding: replica.config.site.forwarding,
             wanted_bytes,
             waited: self.space_wait.has_waited(now),
-        };
+        }
+    }
+
+    fn plan(&self, now: Now, usage: &Usage, wanted_bytes: u64, replica: &Replica) -> Plan {
+        let situation = self.situation(now, usage, wanted_bytes, replica);
         let slice_bytes = replica.config.site.store.slice_bytes;
         let reuse = usage.reuses_space.then(|| Reuse {
             history_bytes_min: self.history_bytes_min(replica),
-            waiting: &self.search.found,
         });
-        plan_for_slices(&situation, slice_bytes, self.obsolete_bytes(), reuse)
+        let waiting = &self.search.found;
+        plan_for_slices(
+            &situation,
+            slice_bytes,
+            self.obsolete_bytes(),
+            reuse,
+            waiting,
+        )
     }
 
     /// The size down to which a shortage may delete records that nobody needs. None are deleted
@@ -132,7 +159,9 @@ impl Disk {
         self.cover_slices(replica, out);
         let mut usage = self.usage.clone();
         (usage.append_bytes_left, usage.own_bytes_left) = (append_bytes_left, own_bytes_left);
-        Some(self.plan(now, &usage, 2 * wanted_bytes, replica))
+        let planned = self.plan(now, &usage, 2 * wanted_bytes, replica);
+        self.search_for(&planned, replica);
+        Some(planned)
     }
 
     /// The age of the oldest record in running time, as retention counts it. A wrong timestamp does
@@ -234,10 +263,11 @@ impl Disk {
         fix: &str,
         out: &mut Outbox<T>,
     ) {
-        let Some((session, bytes)) = &self.search.found.largest else {
+        let Some((holder, bytes)) = self.search.found.largest() else {
             return out.raise(now, code, text, fix);
         };
-        let size = match megabytes(*bytes) {
+        let session = holder.describe();
+        let size = match megabytes(bytes) {
             0 => format!("{} kB", bytes.div_ceil(1000)),
             megabytes => format!("{megabytes} MB"),
         };

@@ -9,7 +9,7 @@ use crate::core::compacted_keys::ReadKeys;
 use crate::core::disk::Loss;
 use crate::core::{KeysWanted, Leader, SiteCore};
 use crate::model::holes::Span;
-use crate::model::waiting::Waiting;
+use crate::model::waiting::Findings;
 use crate::model::{Control, LossCause, Now, holes};
 
 impl<T> SiteCore<T> {
@@ -68,14 +68,14 @@ impl<T> SiteCore<T> {
         !self.consensus.has_peers() && self.replica.state.members.list.len() <= 1
     }
 
-    /// The frames in which the messages that wait for sessions have to be known.
+    /// The frames that have to be searched next for messages that wait for sessions.
     pub(crate) fn frames_to_search(&self) -> Option<Range<u64>> {
         self.disk.frames_to_search()
     }
 
-    /// Handles what a search has found so far.
-    pub(crate) fn handle_waiting(&mut self, found: Waiting) {
-        self.disk.handle_waiting(found, &mut self.out);
+    /// Handles the result of one step of that search.
+    pub(crate) fn handle_findings(&mut self, now: Now, found: Findings) {
+        (self.disk).handle_findings(now, found, &self.replica, &mut self.out);
     }
 
     /// The argument for [`edge_log::Store::set_kept`], if it has changed.

@@ -14,7 +14,7 @@
 //!
 //! Sessions read frames, and all other readers offsets. So where a session is behind, the start of
 //! a partition moves over the messages that wait, and the store keeps only their batches. Such a
-//! partition is *thinned*. `model::waiting` says which batches those are.
+//! partition is *thinned*. `waiting` says which batches those are.
 //!
 //! The log may have the only copy of its history, so it keeps half of the size that it had in the
 //! shortage. Otherwise a program that takes all freed space would empty it.
@@ -23,16 +23,15 @@ use std::ops::Range;
 
 use edge_log::{SliceInfo, Usage};
 
-use super::{Part, Planner, Reach, add_move, is_valid};
-use crate::model::waiting::Waiting;
+use super::{Moves, Part, Planner, Reach, add_move, is_valid};
+use crate::model::waiting::first_frame_of_sessions;
 use crate::model::{Level, LossCause, State, is_internal};
 
 /// What the planner knows of a store that goes on in its own space.
 #[derive(Clone, Copy)]
-pub(crate) struct Reuse<'a> {
+pub(crate) struct Reuse {
     /// The size down to which history may be deleted, or `None` if none may.
     pub history_bytes_min: Option<u64>,
-    pub waiting: &'a Waiting,
 }
 
 /// The records that one pass over the slices deletes. No pass deletes what waits for a session.
@@ -64,7 +63,7 @@ impl Planner<'_> {
         self.take_unneeded(lacking);
         let mut rest = self.clone();
         rest.take(lacking, Reach::Delivered);
-        if self.reuse.is_none_or(|reuse| self.is_last_resort(reuse)) {
+        if self.reuse.is_none() || self.is_last_resort() {
             *self = rest;
             return 0;
         }
@@ -72,20 +71,20 @@ impl Planner<'_> {
     }
 
     /// Whether appends stand still, and nothing is under way that could free space.
-    fn is_last_resort(&self, reuse: Reuse<'_>) -> bool {
+    fn is_last_resort(&self) -> bool {
         let (state, usage) = (self.situation.state, self.situation.usage);
-        let wanted = frames_to_search(state, usage, reuse.waiting);
+        let wanted = frames_to_search(state, usage);
         usage.append_bytes_left == 0
             && !usage.closing
             && self.freed_bytes + self.droppable_soon_bytes(Reach::Oldest) == 0
-            && wanted.is_none_or(|frames| frames.end <= reuse.waiting.frames.end)
+            && wanted.is_none_or(|frames| frames.end <= self.waiting.frames.end)
     }
 
     fn take_unneeded(&mut self, lacking: u64) {
         let Some(reuse) = self.reuse else {
             return;
         };
-        let first_needed = first_needed_frame(self.situation.state, reuse.waiting);
+        let first_needed = self.first_needed_frame();
         self.take_pass(Pass::DeliveredHistory, lacking, 0, first_needed);
         if let Some(bytes_min) = reuse.history_bytes_min {
             self.take_pass(Pass::History, lacking, bytes_min, first_needed);
@@ -165,8 +164,8 @@ impl Planner<'_> {
     pub(super) fn is_below_start(&self, part: &Part<'_>) -> bool {
         let tp = part.span.partition;
         let start = self.lookup(tp).map_or(0, |(_, marks)| marks.start);
-        let planned = self.plan.thinned.get(&tp).map_or(0, |it| it.0);
-        part.next_offset <= start.max(planned)
+        let planned = |moves: &Moves| moves.get(&tp).map_or(start, |it| it.0.max(start));
+        part.next_offset <= planned(&self.plan.thinned).max(planned(&self.plan.around))
     }
 
     /// The bytes of a part that the store keeps under the plan so far.
@@ -179,10 +178,16 @@ impl Planner<'_> {
     }
 
     /// The bytes of a part that wait for sessions, or `None` if that is not known.
-    fn waiting_bytes(&self, part: &Part<'_>) -> Option<u64> {
-        let kept = self.reuse?.waiting.batches.get(&part.span.partition)?;
+    pub(super) fn waiting_bytes(&self, part: &Part<'_>) -> Option<u64> {
+        let kept = self.waiting.batches.get(&part.span.partition)?;
         let bytes = kept.bytes_of(part.span.first_offset..part.next_offset)?;
         Some(bytes.min(part.span.bytes))
+    }
+
+    /// The first frame in which a message may wait. The position of a new session can be older than
+    /// its subscriptions for a moment.
+    pub(super) fn first_needed_frame(&self) -> u64 {
+        first_frame_of_sessions(self.situation.state).max(self.waiting.frames.start)
     }
 
     /// The least size that the slices have once all dead records of the plan so far are removed.
@@ -214,12 +219,8 @@ fn size_with(slice: &SliceInfo, live_bytes: u64) -> u64 {
 }
 
 /// The frames that could be deleted if it were known which of their messages wait for sessions.
-pub(crate) fn frames_to_search(
-    state: &State,
-    usage: &Usage,
-    waiting: &Waiting,
-) -> Option<Range<u64>> {
-    let first_needed = first_needed_frame(state, waiting);
+pub(crate) fn frames_to_search(state: &State, usage: &Usage) -> Option<Range<u64>> {
+    let first_needed = first_frame_of_sessions(state);
     let droppable = || {
         usage
             .slices
@@ -229,21 +230,4 @@ pub(crate) fn frames_to_search(
     let last = droppable().next_back()?.last_index;
     let first = droppable().find(|slice| slice.last_index >= first_needed)?;
     (state.level >= Level::DELIVERIES).then_some(first.first_index..last + 1)
-}
-
-/// The first frame in which a message may wait. The position of a new session can be older than its
-/// subscriptions for a moment.
-fn first_needed_frame(state: &State, waiting: &Waiting) -> u64 {
-    first_frame_of_sessions(state).max(waiting.frames.start)
-}
-
-/// The first frame that a persistent MQTT session, a shared subscription or a device may still
-/// need. The log does not say which topics their filters match.
-pub(super) fn first_frame_of_sessions(state: &State) -> u64 {
-    let clients = state.clients.iter().map(|(_, session)| {
-        let mark = state.clients.mark_of(session.gateway);
-        session.place.unwrap_or(mark)
-    });
-    let devices = state.sessions.iter().map(|(_, _, position)| position.frame);
-    clients.chain(devices).min().unwrap_or(u64::MAX)
 }

@@ -10,13 +10,16 @@
 //! Claims are granted whole, the smallest first and those of sessions last, while they fit into a
 //! tenth of the log together. Each reaches to the end of its partitions, so no start has to move
 //! over a record that is spared.
+//!
+//! The rest of the tenth is for the single messages that wait in other topics, see `waiting`. Those
+//! come first with up to a hundredth of the log, so that a growing claim cannot crowd them out.
 
 use std::collections::{BTreeMap, HashSet};
 
 use edge_log::{TopicId, TopicPartition};
 
-use super::history::first_frame_of_sessions;
 use super::{Part, Planner};
+use crate::model::waiting::first_frame_of_sessions;
 use crate::model::{Priority, is_internal};
 
 /// The spared records take at most one part in this many of the log.
@@ -30,8 +33,9 @@ enum Claim {
 }
 
 impl Planner<'_> {
-    /// The slice number and the partition of each part that is spared.
-    pub(super) fn parts_to_spare(&self) -> HashSet<(u64, TopicPartition)> {
+    /// The slice number and the partition of each part that is spared, and the bytes that are left
+    /// for single messages.
+    pub(super) fn parts_to_spare(&self) -> (HashSet<(u64, TopicPartition)>, u64) {
         let sessions_from = first_frame_of_sessions(self.situation.state);
         let parts = self.parts_of(|_| true).filter(|it| !self.is_dead(it));
         let parts: Vec<_> = parts.collect();
@@ -50,7 +54,9 @@ impl Planner<'_> {
             let claimed_bytes: u64 = parts.iter().map(bytes).sum();
             order.insert((claim == Claim::BehindSession, claimed_bytes, key), parts);
         }
-        let mut left_bytes = self.situation.usage.bytes_used / LOG_PARTS;
+        let share_bytes = self.situation.usage.bytes_used / LOG_PARTS;
+        let reserved_bytes = self.waiting.bytes().min(share_bytes / LOG_PARTS);
+        let mut left_bytes = share_bytes - reserved_bytes;
         let mut spared = HashSet::new();
         for mut parts in order.into_values() {
             parts.retain(|part| !spared.contains(&part.key()));
@@ -59,7 +65,7 @@ impl Planner<'_> {
                 spared.extend(parts.iter().map(|part| part.key()));
             }
         }
-        spared
+        (spared, left_bytes + reserved_bytes)
     }
 
     fn claims_on(&self, part: &Part<'_>, sessions_from: u64) -> Vec<Claim> {

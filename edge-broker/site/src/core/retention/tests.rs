@@ -5,6 +5,7 @@ mod history;
 mod overdue;
 mod quiet;
 mod spared;
+mod waiting;
 
 use edge_log::TopicId;
 

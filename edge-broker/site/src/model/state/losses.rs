@@ -74,9 +74,36 @@ impl State {
         loss: Option<LossCause>,
         applied: &mut Applied,
     ) {
-        for (tp, start) in starts {
-            let kept_from = self.first_stored(tp);
-            self.move_start(tp, start, loss, applied);
+        self.keeping_stored(starts, |state, starts| {
+            for (tp, start) in starts {
+                state.move_start(tp, start, loss, applied);
+            }
+        });
+    }
+
+    /// Like [`overwrite`](State::overwrite), but lets the store keep what it has below the starts.
+    pub(super) fn overwrite_around(
+        &mut self,
+        starts: Vec<(TopicPartition, i64)>,
+        loss: Option<LossCause>,
+        is_awaited: bool,
+        applied: &mut Applied,
+    ) {
+        self.keeping_stored(starts, |state, starts| {
+            state.overwrite(starts, loss, is_awaited, applied);
+        });
+    }
+
+    /// Leaves the first stored offsets where they are while `move_starts` moves the starts.
+    fn keeping_stored(
+        &mut self,
+        starts: Vec<(TopicPartition, i64)>,
+        move_starts: impl FnOnce(&mut State, Vec<(TopicPartition, i64)>),
+    ) {
+        let stored = starts.iter().map(|&(tp, _)| (tp, self.first_stored(tp)));
+        let stored: Vec<_> = stored.collect();
+        move_starts(self, starts);
+        for (tp, kept_from) in stored {
             if kept_from < self.first_stored(tp) {
                 self.holes.kept_from.insert(tp, kept_from);
             }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use edge_log::{Removal, TopicId, TopicPartition};
 
 use super::Site;
+use crate::model::committed_frame::LogPosition;
 use crate::model::{LossCause, TopicTable};
 
 /// Finds the topics that lost records by retention, compaction or deletion.
@@ -59,6 +60,12 @@ impl Site {
             topics: self.topics(),
         };
         move || watch.poll()
+    }
+
+    /// Whether the log keeps a record for sessions, which it may do below its partition's start.
+    pub fn keeps(&self, position: LogPosition) -> bool {
+        let reader = self.shared().reader();
+        reader.is_none_or(|it| it.keeps(position.partition, position.offset))
     }
 
     /// The cause under which a reader counts messages that it missed in some of these topics.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::Site;
-use crate::model::waiting::Waiting;
+use crate::model::waiting::Findings;
 use crate::shell::inbox::Event;
 use crate::shell::notify::Listener;
 
@@ -24,18 +24,18 @@ impl Site {
 }
 
 impl SearchWatch {
-    /// The frames in which the waiting messages have to be known, if there are any.
+    /// The frames that have to be searched next, if there are any.
     pub fn frames(&self) -> Option<Range<u64>> {
         self.site.shared().search.lock().clone()
     }
 
-    /// Returns at least once a second while there are such frames, and once after that.
+    /// Returns after a report, and at least once a second while there are such frames.
     pub async fn due(&mut self) {
         self.due.heard().await;
     }
 
-    /// Reports all that has been found so far.
-    pub fn report(&self, found: Waiting) {
-        (self.site.shared().inbox).post(Event::Waiting(Box::new(found)));
+    /// Reports what was found in the first of these frames.
+    pub fn report(&self, found: Findings) {
+        (self.site.shared().inbox).post(Event::Findings(Box::new(found)));
     }
 }

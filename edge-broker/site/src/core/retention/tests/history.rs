@@ -1,12 +1,10 @@
 //! What a single gateway deletes while other files fill its filesystem.
 
-use edge_log::Kept;
-
+use super::waiting::findings;
 use super::*;
 use crate::model::committed_frame::LogPosition;
 use crate::model::cursor::{CursorChange, CursorConfig, CursorKind};
 use crate::model::state::{ClientChange, Committed, GroupState, Session};
-use crate::model::waiting::Waiting;
 use crate::model::{Applied, Control, LETTERS, Level};
 
 /// The plan for a log of four slices, of which three are wanted.
@@ -30,9 +28,8 @@ fn planned_with(
     };
     let reuse = Reuse {
         history_bytes_min: Some(bytes_min),
-        waiting,
     };
-    plan_for_slices(&situation, 0, 0, Some(reuse))
+    plan_for_slices(&situation, 0, 0, Some(reuse), waiting)
 }
 
 fn starts_in(moves: &Moves) -> [i64; 2] {
@@ -52,15 +49,12 @@ fn add_session(state: &mut State) {
 
 /// The result of a search of all slices, in which these batches of topic 1 wait.
 fn found(batches: &[(i64, u32)]) -> Waiting {
-    let kept = |batches: &[(i64, u32)]| Kept {
-        below: 400,
-        batches: batches.to_vec().into(),
-    };
-    Waiting {
-        frames: 10..40,
-        batches: [(tp(1), kept(batches)), (tp(2), kept(&[]))].into(),
-        largest: None,
-    }
+    let batches = batches
+        .iter()
+        .map(|&(offset, bytes)| ("hmi", offset, bytes));
+    let mut waiting = Waiting::new(10, true);
+    waiting.handle_findings(findings(10..40, batches));
+    waiting
 }
 
 #[test]

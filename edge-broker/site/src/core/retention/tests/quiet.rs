@@ -62,7 +62,7 @@ fn a_slice_that_was_closed_early_expires_when_it_would_have_been_full() {
         waited: false,
     };
     let start = |slice_bytes| {
-        let plan = plan_for_slices(&situation, slice_bytes, 0, None);
+        let plan = plan_for_slices(&situation, slice_bytes, 0, None, &Waiting::default());
         plan.moves.get(&tp(1)).map(|moved| moved.0)
     };
     assert_eq!([2000, 5000, 7000].map(start), [Some(300), Some(100), None]);
