@@ -233,8 +233,8 @@ fn a_job_that_was_finished_late_is_not_counted_when_a_full_store_drops_other_mes
     waits(&gateway, "$share/w/jobs", 1);
     worker.ack(0x40, id);
     assert!(worker.is_alive());
-    fill_store(&gateway);
     waits(&gateway, "$share/w/jobs", 0);
+    fill_store(&gateway);
     // A count reaches the ledger within a second.
     std::thread::sleep(std::time::Duration::from_secs(2));
     assert!(!has_drop_alarm(&expect_ledger(&gateway, &[])));

@@ -45,12 +45,6 @@ impl Head {
         Some(self.spans[self.span_of(frame)?].from > self.uncounted_to)
     }
 
-    /// Whether this frame is a span by itself.
-    pub(crate) fn is_whole_span(&self, frame: u64) -> bool {
-        let span = self.span_of(frame).map(|at| self.spans[at]);
-        span.is_some_and(|span| span.from == span.to)
-    }
-
     /// Takes one message of this frame off the count of its span.
     pub(crate) fn subtract(&mut self, frame: u64) {
         if let Some(at) = self.span_of(frame) {

@@ -27,9 +27,6 @@ pub(crate) trait Counted: Clone {
     /// A number that no other session has.
     fn id(&self) -> u64;
 
-    /// Whether it is the group of a shared subscription.
-    fn is_group(&self) -> bool;
-
     /// Gives access to its cursor.
     fn with_cursor<R>(&self, act: impl FnOnce(&mut LogCursor) -> R) -> R;
 
@@ -172,7 +169,7 @@ impl<S: Counted, T> Counts<S, T> {
         let first = abandoned.uncounted.first()?;
         let removals = self.removals.uncounted(abandoned.counted_removal, first);
         self.make_ready(Count {
-            recount: Recount::of_abandoned(abandoned, removals, progress, session.is_group()),
+            recount: Recount::of_abandoned(abandoned, removals, progress),
             session,
             search,
             is_abandoned: true,
@@ -298,10 +295,9 @@ impl<S: Counted, T> Counts<S, T> {
         describe: impl FnOnce() -> Option<(Progress, T)>,
     ) -> Option<Count<S, T>> {
         let (progress, search) = describe()?;
-        let is_group = session.is_group();
         let recount = session.with_cursor(|cursor| {
             let removals = self.uncounted_in(cursor)?;
-            Recount::begin(cursor, removals, progress, is_group)
+            Recount::begin(cursor, removals, progress)
         })?;
         Some(Count {
             session: session.clone(),

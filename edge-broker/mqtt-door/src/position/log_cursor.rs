@@ -293,6 +293,11 @@ impl LogCursor {
         self.epoch = self.epoch.wrapping_add(1);
     }
 
+    /// Records that a worker has finished a job which is back in its group's backlog.
+    pub(crate) fn handle_finished_late(&mut self, frame: u64) {
+        self.backlog.mark_uncounted(frame);
+    }
+
     /// Puts the frames `from..=to`, which nobody has scanned, in front of the backlog.
     pub(crate) fn prepend_unscanned(&mut self, from: u64, to: u64) {
         let noted = std::mem::replace(&mut self.backlog, Backlog::unknown(from, to));

@@ -16,8 +16,6 @@ pub(crate) struct Recount {
     /// The messages that the log has and the client lacks.
     found: Backlog,
     progress: Progress,
-    /// Whether the session is the group of a shared subscription.
-    is_group: bool,
     /// The removals that this count covers.
     removals: Uncounted,
     start: RecountStart,
@@ -44,12 +42,11 @@ impl Recount {
         cursor: &mut LogCursor,
         removals: Uncounted,
         progress: Progress,
-        is_group: bool,
     ) -> Option<Recount> {
         let (head, start) = cursor.begin_recount(&removals)?;
         Some(Recount {
             start,
-            ..Recount::new(head, removals, progress, is_group)
+            ..Recount::new(head, removals, progress)
         })
     }
 
@@ -58,19 +55,17 @@ impl Recount {
         abandoned: Abandoned,
         removals: Uncounted,
         progress: Progress,
-        is_group: bool,
     ) -> Recount {
         let progress = progress.continuing_at(abandoned.from);
-        Recount::new(abandoned.uncounted, removals, progress, is_group)
+        Recount::new(abandoned.uncounted, removals, progress)
     }
 
-    fn new(head: Head, removals: Uncounted, progress: Progress, is_group: bool) -> Recount {
+    fn new(head: Head, removals: Uncounted, progress: Progress) -> Recount {
         Recount {
             missing: head.clone(),
             head,
             found: Backlog::default(),
             progress,
-            is_group,
             removals,
             start: RecountStart::default(),
             deleted: 0,
@@ -90,12 +85,9 @@ impl Recount {
             return;
         };
         if !self.progress.lacks(position) {
-            // A group's backlog can count a message that was finished late or at another gateway.
-            // In a longer span, a finished message could hide the removal of an older, open one.
-            if self.is_group && !is_deleted && self.head.is_whole_span(frame) {
-                self.missing.subtract(frame);
-            }
-        } else if !is_deleted {
+            return;
+        }
+        if !is_deleted {
             self.found.note(frame, bytes, SPANS_MAX);
             self.missing.subtract(frame);
         } else if !was_counted && self.removals.topics.contains(&position.partition.topic) {

@@ -437,7 +437,10 @@ impl Group {
             from_spool.for_each(|lease| lease.done());
             let returned = (!is_done).then_some(delivery);
             if let Some(group) = group.upgrade() {
-                lock(&group.members).end_lease(number, returned, outcome.packet_id());
+                let late = lock(&group.members).end_lease(number, returned, outcome.packet_id());
+                if let Some(at) = late {
+                    group.mailbox.lock().log.handle_finished_late(at.frame);
+                }
             }
         });
         lease.attempt = Some(attempt);
@@ -483,11 +486,15 @@ impl Members {
     }
 
     /// Records that a member has finished a message, or requeues it if `returned` is set. `pkid` is
-    /// the message's packet id, if it was sent.
-    fn end_lease(&mut self, number: u64, returned: Option<Delivery>, pkid: Option<u16>) {
-        let Some(leased) = self.leased.remove(&number) else {
-            return;
-        };
+    /// the message's packet id, if it was sent. Returns the position of a finished message that the
+    /// backlog still counts.
+    fn end_lease(
+        &mut self,
+        number: u64,
+        returned: Option<Delivery>,
+        pkid: Option<u16>,
+    ) -> Option<LogPosition> {
+        let leased = self.leased.remove(&number)?;
         let (session, position) = (leased.session, leased.position);
         let mut connected = self.connected.iter_mut();
         if let Some(member) = connected.find(|one| one.mailbox.id == session) {
@@ -498,12 +505,14 @@ impl Members {
             (Some(at), _, Some(pkid)) => self.acknowledged.handle_unanswered(at, session, pkid),
             _ => {}
         }
+        let late = position.filter(|_| leased.is_in_backlog && returned.is_none());
         if let Some(returned) = returned.filter(|_| !leased.is_in_backlog) {
             let is_later = |one: &&Delivery| position.is_some() && one.position > position;
             let later = self.returned.iter().rev().take_while(is_later).count();
             self.returned.insert(self.returned.len() - later, returned);
         }
         self.wake();
+        late
     }
 
     /// The rights of those subscribers that are not connected.

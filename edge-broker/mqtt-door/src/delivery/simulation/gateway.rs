@@ -354,6 +354,9 @@ impl Gateway {
         }
         if let Some(in_flight) = session.unanswered.pop() {
             session.sent.acknowledge(&in_flight);
+            if let Some(at) = in_flight.position {
+                session.mailbox.lock().log.handle_finished_late(at.frame);
+            }
             self.oracle.0[session.reader].handle_received(in_flight.message);
         }
     }

@@ -276,21 +276,11 @@ impl Reader {
         !self.received.contains(&record.message)
     }
 
-    /// Whether a job that the group has finished can hide the removal of this one.
-    fn may_be_hidden(&self, record: &Record, owed: &[Record]) -> bool {
-        let is_beside = |other: &Record| {
-            let own = record.position;
-            let at = other.position;
-            at.frame == own.frame && at.partition != own.partition && !self.lacks(other)
-        };
-        self.is_group && record.is_removed && owed.iter().any(is_beside)
-    }
-
     fn check_losses(&self, index: usize, owed: &[Record]) {
         let mut to_count = Vec::new();
         for record in owed.iter().filter(|record| self.lacks(record)) {
             assert!(self.may_miss(record), "reader {index} lacks {record:?}");
-            if !self.uncountable.contains(&record.message.id) && !self.may_be_hidden(record, owed) {
+            if !self.uncountable.contains(&record.message.id) {
                 to_count.push(record.position.frame);
             }
         }

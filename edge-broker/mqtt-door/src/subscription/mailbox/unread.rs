@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::Mailbox;
 use crate::position::counts::Counted;
 use crate::position::log_cursor::{Abandoned, LogCursor};
-use crate::subscription::shared::filter_of;
 
 impl Mailbox {
     /// Closes the mailbox and returns its undelivered messages, or `None` if it was already closed.
@@ -32,10 +31,6 @@ impl Mailbox {
 impl Counted for Arc<Mailbox> {
     fn id(&self) -> u64 {
         self.id
-    }
-
-    fn is_group(&self) -> bool {
-        filter_of(&self.client_id).is_some()
     }
 
     fn with_cursor<R>(&self, act: impl FnOnce(&mut LogCursor) -> R) -> R {
