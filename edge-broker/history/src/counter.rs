@@ -21,6 +21,8 @@ const EXPLANATIONS_MAX: usize = 4;
 const LIKELY_DOUBT_MAX: f64 = 1.0;
 /// One that raises more than this is given up. No single reading does.
 const DOUBT_MAX: f64 = 25.0;
+/// Readings are cut off here, so that no sum or difference of them overflows.
+const READING_MAX: f64 = 1e100;
 
 /// Turns the readings of a counter into its growth. This type is part of the stored format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -44,6 +46,7 @@ impl Counter {
     /// Takes the next reading, which must be finite. Returns by how much the counter has grown,
     /// which includes the growth of earlier readings that this one confirms.
     pub fn advance(&mut self, reading: f64) -> f64 {
+        let reading = reading.clamp(-READING_MAX, READING_MAX);
         if self.evidence.0.is_empty() {
             let level = self.level.unwrap_or(reading);
             (self.evidence.0).push(Explanation::at(level, self.step, self.zeros));

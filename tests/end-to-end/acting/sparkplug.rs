@@ -157,6 +157,28 @@ fn data_ends_the_alarm_that_a_birth_has_raised_unless_its_quality_is_bad() {
 }
 
 #[test]
+fn a_bad_metric_switches_no_heater_on() {
+    let heater = "[[rule]]\nname = 'heater'\ndecode = 'sparkplug'\neach = 'payload.metrics'\n\
+                  publish = \"'heater/set'\"\nexpiry_s = 0\n\
+                  payload = \"CASE WHEN item.value > 20 THEN 'OFF' ELSE 'ON' END\"\n\
+                  [[route]]\nfilter = 'heater/#'\ntopic = 'commands'\n";
+    let gateway = Setup::fresh().config(heater).start();
+    let bad = Metric {
+        quality: Some(0),
+        ..data(1, 30)
+    };
+    send(
+        &gateway,
+        &[
+            ("NBIRTH/a", &[born_high("Temp", 1)]),
+            ("NDATA/a", &[bad, data(1, 25), data(1, 15)]),
+        ],
+    );
+    feed(&gateway, &[]);
+    assert_eq!(gateway.values("commands"), ["OFF", "OFF", "ON"]);
+}
+
+#[test]
 fn a_rule_that_gets_other_keys_clears_its_old_alarms_and_keeps_its_births() {
     let folder = scratch();
     let start = |keys: &str| {

@@ -58,3 +58,15 @@ fn a_dead_letter_has_the_reason_that_influxdb_3_gives_for_its_line() {
         assert_contains(&letter, &format!("{error}: {reason}"));
     }
 }
+
+#[test]
+fn a_bad_line_counts_once_however_often_it_is_sent() {
+    let gateway = answered_with(json!({ "error": "unable to parse" }));
+    publish(&gateway, &[r#"{"odd":1}"#, "air t=1\nair t=", "21"]);
+    let status = || gateway.status().to_string();
+    wait_until("the refused message is passed", TIME, || {
+        let letters = gateway.log_now("_dead_letter");
+        letters.is_some_and(|it| !it.is_empty()) && status().contains("bad line")
+    });
+    assert_contains(&status(), "left out 1 bad line of");
+}

@@ -171,6 +171,16 @@ fn a_counter_goes_on_from_the_fields_that_version_0_9_has_stored() {
     assert_eq!([3.0, 4.0].map(|it| counter.advance(it)), [3.0, 1.0]);
 }
 
+#[test]
+fn any_finite_readings_give_a_growth_of_0_or_more() {
+    let values = [0.0, 5e-324, 0.1, 1.0, 2.0, 900.0, 65_535.0, 1e300, f64::MAX];
+    for seed in 0..2000 {
+        let mut random = Rng::with_seed(seed);
+        let reading = |_| values[random.usize(..9)] * [1.0, 1.0, -1.0][random.usize(..3)];
+        total(&Vec::from_iter((0..30).map(reading)));
+    }
+}
+
 /// The true readings of a counter, and the growth that they stand for.
 type Run = (Vec<f64>, f64);
 
