@@ -44,12 +44,26 @@ impl RetainedIndex {
             // Own messages at QoS 0 are sent ahead of the log, also to later subscriptions.
             let is_overtaken = self.is_ahead(&one.topic) || self.spooled_live(&one.topic).is_some();
             let is_sent = self.is_sent_from_log(one, own.is_some());
-            if is_sent && is_overtaken || !is_sent && own.is_some() && one.is_superseded {
+            if is_sent && is_overtaken && self.comes_last(one, last_append) {
+                self.corrections.handle_newest(&one.topic);
+            } else if is_sent && is_overtaken || !is_sent && own.is_some() && one.is_superseded {
                 (self.corrections).handle_sent(&one.topic, Digest::of(&one.payload));
             }
         }
         self.settle_values(found, own.map(|_| last_append));
         self.pass(frame, last_append);
+    }
+
+    /// Whether a record of a frame has become its topic's value, and no message at QoS 0 has gone
+    /// ahead that belongs behind that frame.
+    fn comes_last(&self, found: &Found, last_append: u64) -> bool {
+        let (topic, last) = (&found.topic[..], last_append.max(self.append));
+        let is_value = match self.newest(topic) {
+            Some((offset, ..)) => offset == found.offset,
+            None => !found.is_message,
+        };
+        let later = self.entries.get(topic).and_then(|it| it.ahead(last));
+        is_value && later.is_none() && self.spooled_live(topic).is_none()
     }
 
     /// A message at QoS 0 can overtake a frame even between its records.

@@ -103,6 +103,36 @@ fn found(index: &RetainedIndex, filter: &str) -> Vec<String> {
         .collect()
 }
 
+/// The number of corrections after a frame with these records of one topic. The one at QoS 0 has
+/// been delivered before the frame.
+fn corrections_after(records: &[(QoS, &'static str)]) -> usize {
+    let mut index = index(&[]);
+    let live = records.iter().find(|it| it.0 == QoS::AtMostOnce).unwrap();
+    make_visible(&mut index, "lamp", live.1).submitted(1);
+    let record = |(offset, &(qos, payload)): (i64, &(QoS, &'static str))| Found {
+        topic: topic("lamp"),
+        offset,
+        is_message: !payload.is_empty(),
+        qos,
+        payload: payload.into(),
+        ..Found::default()
+    };
+    let mut found: Vec<_> = (0..).zip(records).map(record).collect();
+    index.apply_frame(1, Some((0, 1)), &mut found);
+    index.due_corrections().len()
+}
+
+#[test]
+fn only_a_message_that_has_overtaken_its_frame_needs_a_correction() {
+    let (live, stored) = (QoS::AtMostOnce, QoS::AtLeastOnce);
+    assert_eq!(corrections_after(&[(live, "on"), (stored, "off")]), 0);
+    assert_eq!(corrections_after(&[(live, "on"), (stored, "")]), 0);
+    let twice = [(live, "on"), (stored, "dim"), (stored, "off")];
+    assert_eq!(corrections_after(&twice), 0);
+    assert_eq!(corrections_after(&[(stored, "off"), (live, "on")]), 1);
+    assert_eq!(corrections_after(&[(stored, "off"), (live, "")]), 1);
+}
+
 #[test]
 fn the_newest_record_of_a_topic_counts() {
     let index = index(&[
