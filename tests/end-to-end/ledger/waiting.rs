@@ -1,6 +1,6 @@
 //! A camera that fills the log does not push out the commands that wait in the same topic.
 
-use test_support::gateways::{Network, by_role};
+use test_support::gateways::Network;
 
 use super::*;
 
@@ -29,12 +29,12 @@ fn expect_commands(gateway: &Gateway, id: &str, topic: &str) {
 }
 
 /// Fetches the pictures that are left for the absent viewer. The ledger has to have the others.
-fn expect_pictures_delivered_or_counted(gateway: &Gateway) {
+fn expect_pictures_delivered_or_counted(gateway: &Gateway, leader: &Gateway) {
     publish(gateway, "bulk/end", 1);
     let mut viewer = gateway.connect(&kept_for("viewer", 3600));
     let left = (0..).find(|_| viewer.receive().0 == "bulk/end").unwrap();
     let lost = (PICTURES - left) as u64;
-    let status = expect_ledger(gateway, &[("overwritten_unread", lost)]);
+    let status = expect_ledger(leader, &[("overwritten_unread", lost)]);
     assert!(has_drop_alarm(&status));
 }
 
@@ -76,19 +76,19 @@ fn the_absent_subscriber_of_a_camera_costs_no_other_its_commands() {
     send_commands_and_pictures(&gateway, &["valve/set"]);
     settle(&gateway);
     expect_commands(&gateway, "valve", "valve/set");
-    expect_pictures_delivered_or_counted(&gateway);
+    expect_pictures_delivered_or_counted(&gateway, &gateway);
 }
 
 #[test]
 fn each_gateway_of_a_pair_keeps_the_commands_for_the_sessions_of_the_other() {
     let network = Network::new();
-    let [(_, leader), (_, follower)] = by_role(network.pair(SMALL_STORE));
+    let (leader, follower) = network.pair(SMALL_STORE);
     absent_subscriber(&leader, "valve", "valve/set");
     absent_subscriber(&follower, "pump", "pump/set");
     absent_subscriber(&follower, "viewer", "bulk/#");
     send_commands_and_pictures(&leader, &["valve/set", "pump/set"]);
     settle(&follower);
-    expect_pictures_delivered_or_counted(&follower);
+    expect_pictures_delivered_or_counted(&follower, &leader);
     expect_commands(&follower, "valve", "valve/set");
     expect_commands(&leader, "pump", "pump/set");
 }
