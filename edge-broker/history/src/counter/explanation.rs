@@ -74,6 +74,8 @@ pub(super) struct Explanation {
     wrong_count: u32,
     /// The total with which the counter began, as long as no step shows it to be growth.
     unproven: f64,
+    /// The lowest reading from which the counter was seen to grow to `level`.
+    began_at: f64,
     last_fall: Option<Fall>,
 }
 
@@ -82,6 +84,10 @@ pub(super) struct Explanation {
 struct Fall {
     /// The part of a return that is no growth, or has been counted already.
     depth: f64,
+    /// The same for the falls before this one that are not final yet.
+    earlier_depth: f64,
+    /// What `began_at` was before those falls.
+    began_at: f64,
     /// The fall is final once the counter has grown beyond this reading.
     until: f64,
 }
@@ -92,6 +98,7 @@ impl Explanation {
             level,
             step,
             zeros,
+            began_at: level,
             ..Explanation::default()
         }
     }
@@ -158,10 +165,9 @@ impl Explanation {
 
     fn rise(&mut self, reading: f64) {
         let growth = reading - self.level;
-        let is_return = |it: &mut Fall| !is_fall(it.depth, growth) && growth <= it.depth * 1.5;
         let is_from_nothing = reading > FIRST_READING_MAX.max(self.level.abs() * USUAL_STEPS_MAX);
-        if let Some(fall) = self.last_fall.take_if(is_return) {
-            self.level += fall.depth;
+        if let Some(depth) = self.take_return(growth) {
+            self.level += depth;
             self.unproven = 0.0;
             if reading > self.level {
                 self.rise(reading);
@@ -169,6 +175,7 @@ impl Explanation {
         } else if self.step == 0.0 && is_from_nothing {
             // The source may have had no value so far, and now shows the whole register.
             self.level = reading;
+            self.began_at = reading;
             self.unproven = growth;
         } else {
             self.doubt += self.doubt_of(growth);
@@ -176,6 +183,32 @@ impl Explanation {
             self.last_fall.take_if(|it| reading > it.until);
             self.add_step(growth);
         }
+    }
+
+    /// If a growth undoes all open falls or the last one, forgets them and returns their depth.
+    fn take_return(&mut self, growth: f64) -> Option<f64> {
+        let fall = self.last_fall?;
+        let undoes = |depth: f64| !is_fall(depth, growth) && growth <= depth * 1.5;
+        if undoes(fall.depth + fall.earlier_depth) {
+            self.last_fall = None;
+            self.began_at = fall.began_at;
+            return Some(fall.depth + fall.earlier_depth);
+        }
+        if !undoes(fall.depth) {
+            return None;
+        }
+        self.last_fall = Some(Fall {
+            depth: fall.earlier_depth,
+            earlier_depth: 0.0,
+            ..fall
+        });
+        Some(fall.depth)
+    }
+
+    /// Whether the counter was seen to grow to its level from far below, as a daily total is and a
+    /// meter's register is not.
+    fn is_total(&self) -> bool {
+        self.began_at <= self.level / 2.0
     }
 
     fn add_step(&mut self, growth: f64) {
@@ -195,7 +228,8 @@ impl Explanation {
     /// Goes on from a lower reading. That is growth too if the counter has begun at 0.
     fn fall(&mut self, reading: f64, follows_zero: bool) {
         let is_near_zero = (0.0..=self.level / 2.0).contains(&reading);
-        let is_reset = follows_zero || is_near_zero && reading <= self.step * USUAL_STEPS;
+        let is_small = (0.0..=self.step * USUAL_STEPS).contains(&reading);
+        let is_reset = follows_zero || is_small && (is_near_zero || self.is_total());
         self.doubt += if follows_zero && self.step > 0.0 {
             self.doubt_of(reading)
         } else {
@@ -203,6 +237,7 @@ impl Explanation {
         };
         self.remember_fall(reading, is_reset, follows_zero);
         self.level = reading;
+        self.began_at = if is_reset { 0.0 } else { reading };
         self.unproven = 0.0;
         if is_reset && reading > 0.0 {
             self.add_step(reading);
@@ -213,19 +248,29 @@ impl Explanation {
 
     /// A new total may soon be as high as the old one, and that must not pass for a return.
     fn remember_fall(&mut self, reading: f64, is_reset: bool, follows_zero: bool) {
-        let (depth, until, steps_min) = if follows_zero {
+        let (depth, until, steps_min) = if follows_zero && self.is_total() {
             (self.level, reading * 2.0, TOTAL_STEPS_MAX)
+        } else if follows_zero {
+            (self.level, self.level, TOTAL_STEPS_MAX)
         } else if is_reset {
             (self.level, self.level, USUAL_STEPS)
         } else {
             (self.level - reading, self.level, 0.0)
         };
-        let mut fall = Fall { depth, until };
-        if let Some(earlier) = self.last_fall.filter(|it| it.depth > depth * 10.0) {
-            fall.depth += earlier.depth;
+        let mut fall = Fall {
+            depth,
+            earlier_depth: 0.0,
+            began_at: self.began_at,
+            until,
+        };
+        let is_open = |it: &Fall| !is_reset || it.depth + it.earlier_depth > depth * 10.0;
+        if let Some(earlier) = self.last_fall.filter(is_open) {
+            fall.earlier_depth = earlier.depth + earlier.earlier_depth;
+            fall.began_at = earlier.began_at;
             fall.until = until.max(earlier.until);
         }
-        self.last_fall = (fall.depth > self.step * steps_min).then_some(fall);
+        let is_deep = fall.depth + fall.earlier_depth > self.step * steps_min;
+        self.last_fall = is_deep.then_some(fall);
     }
 
     /// Whether the counter goes from 0 to its total in one step, as that of a dosing pump does.
