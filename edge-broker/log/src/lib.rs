@@ -63,7 +63,7 @@ pub use frame::{
     FrameHeader, Item,
 };
 pub use import::Import;
-pub use kept::{Kept, KeptBatch, KeptBatches};
+pub use kept::{Kept, KeptBatches, KeptRun};
 pub use reader::{FramesLeft, Reader, Snapshot, SnapshotError};
 pub use reader::{Run, SalvagedBatch, SliceSpan, StoredLog};
 pub use reduce::DATE_PREFIX;

@@ -6,6 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+use kafka_wire::{DECOMPRESSED_BYTES_MAX, RecordBatch};
+
+use crate::compaction::filter::Remainder;
 use crate::frame::{FRAME_HEADER_BYTES, FrameBuilder, FrameHeader, item_locations};
 use crate::{KeptBatches, TopicPartition, slice_index};
 
@@ -19,13 +23,27 @@ pub fn is_dead(
     slice_index::batch_location(batch).is_none_or(|found| found.next_offset() <= start)
 }
 
-/// Whether a batch lies in the thinned range of its partition, and is not one of those that stay.
-pub fn is_thinned(partition: TopicPartition, batch: &[u8], kept: &KeptBatches) -> bool {
-    let found = kept.get(&partition).zip(slice_index::batch_location(batch));
-    found.is_some_and(|(kept, it)| kept.bytes_of(it.base_offset..it.next_offset()) == Some(0))
+/// What stays of a batch, which is all of it unless it lies in the thinned range of its partition.
+pub fn thinned(partition: TopicPartition, batch: &[u8], kept: &KeptBatches) -> Remainder {
+    let Some((kept, at)) = kept.get(&partition).zip(slice_index::batch_location(batch)) else {
+        return Remainder::Whole;
+    };
+    match kept.bytes_of(at.base_offset..at.next_offset()) {
+        Some(0) => return Remainder::Nothing,
+        Some(bytes) if bytes < batch.len() as u64 => {}
+        _ => return Remainder::Whole,
+    }
+    let Ok(batch) = RecordBatch::parse_stored(Bytes::copy_from_slice(batch)) else {
+        return Remainder::Whole;
+    };
+    match batch.retain(DECOMPRESSED_BYTES_MAX, |it| !kept.is_dead(it.offset)) {
+        Ok(None) => Remainder::Nothing,
+        Ok(Some(rest)) if rest.record_count() < batch.record_count() => Remainder::Part(rest),
+        Ok(Some(_)) | Err(_) => Remainder::Whole,
+    }
 }
 
-/// Whether a reader may lack a batch that is thinned out.
+/// Whether a reader may lack what is thinned out of a batch.
 pub fn is_missed(partition: TopicPartition, batch: &[u8], kept: &KeptBatches) -> bool {
     let found = kept.get(&partition).zip(slice_index::batch_location(batch));
     found.is_some_and(|(kept, it)| it.base_offset < kept.missed_below)

@@ -512,6 +512,14 @@ impl<'r> MqttRecord<'r> {
         self.only_for.is_none_or(is_among)
     }
 
+    /// About how many bytes the record takes in a batch without compression.
+    pub(crate) fn stored_bytes(&self) -> usize {
+        let len = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len) + 4;
+        let headers = self.record.headers();
+        let headers = headers.map(|(name, value)| name.len() + len(value));
+        len(self.record.key) + len(self.record.value) + headers.sum::<usize>()
+    }
+
     /// The approximate memory that a delivery of this record uses in a mailbox.
     pub(crate) fn delivery_bytes(&self) -> usize {
         ENTRY_BYTES + self.bytes

@@ -28,6 +28,7 @@ pub use shell::{copy, spool};
 pub use crate::core::SiteCore;
 pub use crate::core::compacted_keys::CompactedFill;
 pub use crate::core::fetch_session::{FetchSession, Wanted};
+pub use edge_log::KeptRun;
 pub use edge_log::{Durations, Kept, StoreConfig, TopicId, TopicPartition};
 pub use kafka_wire::{
     BatchError, Compression, Header, Record, RecordBatch, RecordParts, RecordView, record_bytes,
@@ -70,7 +71,7 @@ pub use model::topics::{
     Topic, TopicConfig, TopicSetting, TopicTable, TopicWhenFull, Values, WhenFull,
     check_partitions, check_topic_name, is_internal,
 };
-pub use model::waiting::{Findings, Holder, WaitingBatch};
+pub use model::waiting::{Findings, Holder, WaitingRun};
 pub use shell::damaged_read::{Reading, next_readable, read_up_to_damage};
 pub use shell::frame_reader::FrameReader;
 pub use shell::site::NAME_FILE;

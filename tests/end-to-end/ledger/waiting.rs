@@ -80,6 +80,43 @@ fn the_absent_subscriber_of_a_camera_costs_no_other_its_commands() {
 }
 
 #[test]
+fn a_command_is_not_charged_for_the_pictures_in_its_batch() {
+    let gateway = Setup::fresh().config(SMALL_STORE).start();
+    absent_subscriber(&gateway, "valve", "valve/set");
+    let mut app = gateway.connect(&Hello::v3("app"));
+    for number in 0..COMMANDS {
+        // These wait for the commit of the command.
+        (0..3).for_each(|_| _ = app.publish("bulk", &vec![7; 200_000], 0, false));
+        app.publish_acked("valve/set", number.to_string().as_bytes());
+    }
+    fill_store(&gateway);
+    expect_commands(&gateway, "valve", "valve/set");
+    expect_ledger(&gateway, &[]);
+}
+
+#[test]
+fn a_loss_just_before_a_kill_is_counted_or_is_a_gap() {
+    let dir = scratch();
+    let start = || Setup::on(dir.path()).config(SMALL_STORE).start();
+    let gateway = start();
+    absent_subscriber(&gateway, "viewer", "bulk/#");
+    publish(&gateway, "bulk/first", 1);
+    // By then the log has the session's own position.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    fill_store(&gateway);
+    gateway.kill9();
+
+    let gateway = start();
+    settle(&gateway);
+    let left = sessions(&gateway)["viewer"]["waiting"].as_u64().unwrap();
+    eventually("the ledger has the loss", SOON, || {
+        let counts = counts(&status(&gateway), |_, _| true);
+        let counted = counts.get("overwritten_unread").unwrap_or(&0);
+        (counted + left >= 91 || counts.contains_key("subscriber_gap")).then_some(())
+    });
+}
+
+#[test]
 fn each_gateway_of_a_pair_keeps_the_commands_for_the_sessions_of_the_other() {
     let network = Network::new();
     let (leader, follower) = network.pair(SMALL_STORE);

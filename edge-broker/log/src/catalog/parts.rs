@@ -56,6 +56,7 @@ pub(super) fn start_of(starts: &BTreeMap<TopicPartition, i64>, partition: TopicP
 impl Part {
     fn live(&self, start: i64) -> u64 {
         let thinned = self.kept_bytes.filter(|_| start < self.next_offset);
+        let thinned = thinned.map(|bytes| bytes.min(self.bytes));
         thinned.unwrap_or_else(|| self.bytes_between(start, i64::MAX))
     }
 
@@ -215,8 +216,7 @@ impl Catalog {
     /// Whether a record is neither below the start of its partition nor thinned out.
     pub fn keeps(&self, partition: TopicPartition, offset: i64) -> bool {
         let kept = self.kept.get(&partition);
-        let kept_bytes = kept.and_then(|it| it.bytes_of(offset..offset + 1));
-        offset >= start_of(&self.starts, partition) && kept_bytes != Some(0)
+        offset >= start_of(&self.starts, partition) && !kept.is_some_and(|it| it.is_dead(offset))
     }
 
     /// The numbers of the slices that have records below the start of a partition.

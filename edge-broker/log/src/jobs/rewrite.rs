@@ -12,7 +12,7 @@ use crate::compaction::filter::{Filter, Remainder};
 use crate::compaction::markers::Emptied;
 use crate::copy::{self, Plan};
 use crate::opened::Opened;
-use crate::reduce::{is_dead, is_missed, is_thinned, reduced};
+use crate::reduce::{is_dead, is_missed, reduced, thinned};
 use crate::scan::Found;
 use crate::shared::Shared;
 use crate::slice_index::SliceIndex;
@@ -134,13 +134,20 @@ fn reduce(
 ) -> Option<Found> {
     let (index, term) = (frame.envelope.index, frame.envelope.term);
     frame.data = reduced(&frame.data, term, |partition, batch, builder| {
-        let is_thinned = is_thinned(partition, batch, kept);
-        if is_dead(partition, batch, starts) || is_thinned && is_missed(partition, batch, kept) {
+        if is_dead(partition, batch, starts) {
             removed.borrow_mut().taken.insert(partition, index);
             return;
         }
-        if is_thinned {
-            removed.borrow_mut().thinned.insert(partition, index);
+        let thinned = thinned(partition, batch, kept);
+        if let Remainder::Part(rest) = &thinned {
+            builder.push_batch(partition, rest.bytes());
+        }
+        if !matches!(thinned, Remainder::Whole) {
+            if is_missed(partition, batch, kept) {
+                removed.borrow_mut().taken.insert(partition, index);
+            } else {
+                removed.borrow_mut().thinned.insert(partition, index);
+            }
             return;
         }
         let remainder =

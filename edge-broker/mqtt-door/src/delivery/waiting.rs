@@ -12,21 +12,28 @@ use std::time::Duration;
 use door::Trie;
 use edge_site::state::State;
 use edge_site::{
-    CommittedFrame, Findings, FrameReadError, Holder, LogPosition, TopicPartition, WaitingBatch,
+    CommittedFrame, Findings, FrameReadError, Holder, KeptRun, LogPosition, TopicPartition,
+    WaitingRun, record_bytes,
 };
 
 use crate::hub::Hub;
+use crate::message::{MqttRecord, string};
 use crate::router::DecodedBatch;
 use crate::subscription::shared::{filter_of, topic_filter_of};
 
 /// The site gets a result each time that this many bytes have been read.
 const STEP_BYTES: usize = 8 << 20;
 
-/// It also gets one once this many batches and readers are listed.
+/// It also gets one once this many runs and readers are listed.
 const STEP_ENTRIES: usize = 8192;
 
 /// Bytes that are read from the log at once.
 const READ_BYTES: usize = 256 << 10;
+
+/// Records for different readers, or for none, share a run of up to this many bytes.
+const SHARED_BYTES: u32 = 4 << 10;
+
+type Holders = BTreeSet<Holder>;
 
 /// The readers by their filters, each with the first frame that it needs.
 type Readers = Trie<(Holder, u64)>;
@@ -122,42 +129,76 @@ fn search_frame(
             continue;
         }
         let decoded = DecodedBatch::committed(&routes, &topics, frame, first, batch);
-        let holders = holders_of(hub, readers, &decoded);
-        if !holders.is_empty() {
+        for (holders, run) in runs_of(hub, readers, &decoded) {
             let holder_count = holders.len();
-            let batches = found.batches.entry(holders).or_default();
-            entries += if batches.is_empty() { holder_count } else { 1 };
-            batches.push(WaitingBatch {
+            let runs = found.runs.entry(holders).or_default();
+            entries += if runs.is_empty() { holder_count } else { 1 };
+            let bytes = run.bytes.min(batch.bytes().len() as u32);
+            runs.push(WaitingRun {
                 frame: frame.index,
                 partition: first.partition,
-                batch: batch.into(),
+                run: KeptRun { bytes, ..run },
             });
         }
     }
     entries
 }
 
-/// The readers that lack a message of this batch.
-fn holders_of(hub: &Hub, readers: &Readers, batch: &DecodedBatch<'_>) -> BTreeSet<Holder> {
+/// The runs of records in a batch that readers lack. Small neighbours share a run, so that the
+/// list stays short, but a command is not charged for a picture beside it.
+fn runs_of(hub: &Hub, readers: &Readers, batch: &DecodedBatch<'_>) -> Vec<(Holders, KeptRun)> {
     // Read this first, so that all earlier frames are already in the mailboxes.
     let next_frame = hub.subscriptions.next_frame();
-    let mut holders = BTreeSet::new();
+    let mut runs: Vec<(Holders, KeptRun)> = Vec::new();
+    let mut gap = (0, 0);
     for (position, record) in batch.all_messages() {
-        readers.matches(&record.topic, |_, (holder, first_frame)| {
-            // Only devices get messages with QoS 0 from the log.
-            let is_queued = !record.was_live || matches!(holder, Holder::Device(_));
-            if is_queued && *first_frame <= position.frame && !holders.contains(holder) {
-                holders.insert(holder.clone());
-            }
-        });
-        if record.was_live {
+        let holders = holders_of(hub, readers, (position, &record), next_frame);
+        let bytes = record.stored_bytes() as u32;
+        let (gap_offsets, gap_bytes) = gap;
+        if holders.is_empty() {
+            gap = (gap_offsets + 1, gap_bytes + bytes);
             continue;
         }
+        gap = (0, 0);
+        if let Some((all, run)) = runs.last_mut()
+            && run.next_offset() + i64::from(gap_offsets) == position.offset
+            && (gap_bytes == 0 && *all == holders || run.bytes + gap_bytes + bytes <= SHARED_BYTES)
+        {
+            all.extend(holders);
+            run.offsets += gap_offsets + 1;
+            run.bytes += gap_bytes + bytes;
+        } else {
+            let run = KeptRun {
+                base_offset: position.offset,
+                offsets: 1,
+                bytes: record_bytes(bytes as usize) as u32,
+            };
+            runs.push((holders, run));
+        }
+    }
+    runs
+}
+
+/// The readers that lack a message. The dispatcher has passed the frames before `next_frame`.
+fn holders_of(
+    hub: &Hub,
+    readers: &Readers,
+    (position, record): (LogPosition, &MqttRecord<'_>),
+    next_frame: u64,
+) -> Holders {
+    let mut holders = Holders::new();
+    readers.matches(&record.topic, |_, (holder, first_frame)| {
+        // Only devices get messages with QoS 0 from the log.
+        let is_queued = !record.was_live || matches!(holder, Holder::Device(_));
+        if is_queued && *first_frame <= position.frame {
+            holders.insert(holder.clone());
+        }
+    });
+    if !record.was_live {
         // A slow client without a persistent session is only known here.
-        for receiver in (hub.subscriptions).receivers_of_record(position, &record, None) {
+        for receiver in (hub.subscriptions).receivers_of_record(position, record, None) {
             if receiver.mailbox.first_frame().unwrap_or(next_frame) <= position.frame {
-                let id = String::from_utf8_lossy(&receiver.mailbox.client_id);
-                holders.insert(Holder::Client(id.into_owned()));
+                holders.insert(Holder::Client(string(&receiver.mailbox.client_id)));
             }
         }
     }

@@ -18,7 +18,9 @@ use bytes::Bytes;
 use edge_site::state::{
     Acknowledged, ClientChange, ClientSession, Clients, RetainedBy, Subscribed,
 };
-use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, TopicTable};
+use edge_site::{
+    CommittedFrame, FrameReadError, LogPosition, LossCause, TopicPartition, TopicTable,
+};
 
 use super::shared_subscription::set_free;
 use super::{Basis, Fetched, SessionEntry, SessionStore};
@@ -309,6 +311,14 @@ impl SessionStore {
         }
         for one in lock(&self.known).values() {
             if let Some(backlog) = found.remove(&one.mailbox.id) {
+                // A session's own position is the frame of a message. If that is gone, the gateway
+                // stopped between a removal and its count.
+                if let Some(position) = one.position.own()
+                    && backlog.first().is_none_or(|first| first > position)
+                    && self.site.may_have_reduced(position)
+                {
+                    self.router.dropped(LossCause::SubscriberGap, None, 1);
+                }
                 one.mailbox.refine(to, backlog);
             }
         }

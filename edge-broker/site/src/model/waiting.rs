@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use edge_log::{KeptBatch, TopicPartition};
+use edge_log::{KeptRun, TopicPartition};
 
 use super::State;
 
@@ -20,19 +20,19 @@ pub enum Holder {
     Device(String),
 }
 
-/// A batch with a message that waits.
+/// Adjacent records of one batch, with messages that wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WaitingBatch {
+pub struct WaitingRun {
     /// The index of its frame.
     pub frame: u64,
     /// Its partition.
     pub partition: TopicPartition,
     /// Its offsets and its size.
-    pub batch: KeptBatch,
+    pub run: KeptRun,
 }
 
-/// Batches in the order of the log, by the readers that lack a message in them.
-pub type BatchesByHolders = BTreeMap<BTreeSet<Holder>, Vec<WaitingBatch>>;
+/// Runs in the order of the log, by the readers that lack a message in them.
+pub type RunsByHolders = BTreeMap<BTreeSet<Holder>, Vec<WaitingRun>>;
 
 /// The result of one step of a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,8 +43,8 @@ pub struct Findings {
     pub offsets: BTreeMap<TopicPartition, Range<i64>>,
     /// From the first to the last offset of the transactions among them.
     pub transactions: BTreeMap<TopicPartition, Range<i64>>,
-    /// The batches with messages that wait.
-    pub batches: BatchesByHolders,
+    /// The records with messages that wait.
+    pub runs: RunsByHolders,
 }
 
 impl Holder {

@@ -1,14 +1,14 @@
 //! Lets a full store delete around the messages that wait for sessions.
 //!
 //! Where a session is behind, the start of a partition moves over such messages, and the store
-//! keeps only their batches, which `waiting` lists. A slice is therefore searched before it is
+//! keeps only their records, which `waiting` lists. A slice is therefore searched before it is
 //! taken. If appends stand still for that, they come first, and the slice goes whole.
 
 use super::{Part, Planner, Reach, add_move};
 use crate::model::{Level, is_internal};
 
 impl Planner<'_> {
-    /// Like [`take`](Planner::take), but the batches that wait for sessions stay.
+    /// Like [`take`](Planner::take), but the records that wait for sessions stay.
     pub(super) fn take_around_sessions(&mut self, lacking: u64, reach: Reach) {
         // The list of a shortage has no limit, and an older program in the site makes none.
         if self.waiting.is_shortage || self.situation.state.level < Level::TWELFTH {
@@ -37,7 +37,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans the deletion of all that may go in one slice, except for the batches that wait.
+    /// Plans the deletion of all that may go in one slice, except for the records that wait.
     fn thin_slice(&mut self, parts: &[Part<'_>], reach: Reach) {
         let mut thinned = Vec::new();
         let mut live_bytes = 0;

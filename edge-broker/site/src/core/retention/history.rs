@@ -13,8 +13,8 @@
 //! | an MQTT session, a shared subscription, a device | the messages that wait for it |
 //!
 //! Sessions read frames, and all other readers offsets. So where a session is behind, the start of
-//! a partition moves over the messages that wait, and the store keeps only their batches. Such a
-//! partition is *thinned*. `waiting` says which batches those are.
+//! a partition moves over the messages that wait, and the store keeps only their records. Such a
+//! partition is *thinned*. `waiting` says which records those are.
 //!
 //! The log may have the only copy of its history, so it keeps half of the size that it had in the
 //! shortage. Otherwise a program that takes all freed space would empty it.

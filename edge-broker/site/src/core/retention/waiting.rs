@@ -1,6 +1,6 @@
 //! Collects what the search for waiting messages finds, and chooses the sessions that are spared.
 //!
-//! Each frame is searched once. A batch is forgotten when the state says that all its readers have
+//! Each frame is searched once. A run of records is forgotten when the state says that all its readers have
 //! passed it, so every gateway of a site comes to its list by itself.
 //!
 //! | the space is short in | what stays | beyond [`ENTRIES_MAX`], and for a transaction |
@@ -15,9 +15,9 @@ use std::sync::Arc;
 use edge_log::{KeptBatches, TopicPartition};
 
 use crate::model::State;
-use crate::model::waiting::{BatchesByHolders, Findings, Holder, WaitingBatch};
+use crate::model::waiting::{Findings, Holder, RunsByHolders, WaitingRun};
 
-/// The most batches that are listed. Each set of readers counts with its size, too.
+/// The most runs that are listed. Each set of readers counts with its size, too.
 const ENTRIES_MAX: usize = 1 << 16;
 
 /// The messages that wait for sessions, shared subscriptions and devices in a part of the log.
@@ -27,16 +27,16 @@ pub(crate) struct Waiting {
     pub is_shortage: bool,
     /// The frames that were searched. Nothing waits in earlier ones.
     pub frames: Range<u64>,
-    /// The batches that stay, and how far that is known for each partition.
+    /// The records that stay, and how far that is known for each partition.
     pub batches: KeptBatches,
-    by_holders: BatchesByHolders,
+    by_holders: RunsByHolders,
     /// The readers that did not fit. They stay out until they have passed `frames`.
     passed_over: BTreeSet<Holder>,
     /// The partitions whose further batches all stay.
     closed: BTreeSet<TopicPartition>,
 }
 
-/// The room that some batches take.
+/// The room that some runs take.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Size {
     bytes: u64,
@@ -44,10 +44,10 @@ struct Size {
 }
 
 impl Size {
-    fn of(holders: &BTreeSet<Holder>, batches: &[WaitingBatch]) -> Size {
+    fn of(holders: &BTreeSet<Holder>, runs: &[WaitingRun]) -> Size {
         Size {
-            bytes: batches.iter().map(|it| u64::from(it.batch.bytes)).sum(),
-            entries: batches.len() + holders.len(),
+            bytes: runs.iter().map(|it| u64::from(it.run.bytes)).sum(),
+            entries: runs.len() + holders.len(),
         }
     }
 
@@ -96,16 +96,16 @@ impl Waiting {
                 None => {}
             }
         }
-        for (holders, batches) in found.batches {
+        for (holders, runs) in found.runs {
             if self.is_shortage && was_full {
-                for it in batches {
-                    self.close(it.partition, it.batch.base_offset);
+                for it in runs {
+                    self.close(it.partition, it.run.base_offset);
                 }
             } else {
-                self.by_holders.entry(holders).or_default().extend(batches);
+                self.by_holders.entry(holders).or_default().extend(runs);
             }
         }
-        self.list_batches();
+        self.list_runs();
     }
 
     fn close(&mut self, tp: TopicPartition, from_offset: i64) {
@@ -114,41 +114,41 @@ impl Waiting {
         kept.below = kept.below.min(from_offset);
     }
 
-    /// Forgets the batches that the log has dropped, or that their readers have passed.
+    /// Forgets the runs that the log has dropped, or that their readers have passed.
     pub(crate) fn follow(&mut self, state: &State) {
         let end = self.frames.end;
         let is_behind = |holder: &Holder| holder.first_frame(state).is_some_and(|it| it < end);
         self.passed_over.retain(is_behind);
         let before = self.size();
-        for (mut holders, mut batches) in std::mem::take(&mut self.by_holders) {
+        for (mut holders, mut runs) in std::mem::take(&mut self.by_holders) {
             // A client without a persistent session is not spared, but has to learn of its loss.
             let count = holders.len();
             holders.retain(|it| !self.passed_over.contains(it) && it.first_frame(state).is_some());
             let has_unspared = holders.len() < count;
-            let last = batches.last().map_or(0, |it| it.frame);
+            let last = runs.last().map_or(0, |it| it.frame);
             holders.retain(|it| it.first_frame(state) <= Some(last));
             let first = holders.iter().filter_map(|it| it.first_frame(state)).min();
-            batches.retain(|it| {
+            runs.retain(|it| {
                 if has_unspared {
                     self.note_missed(it);
                 }
-                let is_stored = it.batch.next_offset() > state.first_stored(it.partition);
+                let is_stored = it.run.next_offset() > state.first_stored(it.partition);
                 is_stored && first.is_some_and(|first| it.frame >= first)
             });
-            if !batches.is_empty() {
+            if !runs.is_empty() {
                 let group = self.by_holders.entry(holders).or_default();
-                group.extend(batches);
+                group.extend(runs);
                 group.sort_by_key(|it| it.frame);
             }
         }
         if self.size() != before {
-            self.list_batches();
+            self.list_runs();
         }
     }
 
-    fn note_missed(&mut self, it: &WaitingBatch) {
+    fn note_missed(&mut self, it: &WaitingRun) {
         let kept = self.batches.entry(it.partition).or_default();
-        kept.missed_below = kept.missed_below.max(it.batch.next_offset());
+        kept.missed_below = kept.missed_below.max(it.run.next_offset());
     }
 
     /// Spares the readers singly, the smallest first, while they fit into these bytes together.
@@ -174,7 +174,7 @@ impl Waiting {
         self.follow(state);
     }
 
-    /// The bytes of all batches that stay.
+    /// The bytes of all records that stay.
     pub(crate) fn bytes(&self) -> u64 {
         self.size().bytes
     }
@@ -185,7 +185,7 @@ impl Waiting {
         Some((holder, size.bytes))
     }
 
-    /// Each reader with the size and the numbers of its groups of batches, the smallest first.
+    /// Each reader with the size and the numbers of its groups of runs, the smallest first.
     fn claims(&self) -> Vec<(Size, &Holder, Vec<usize>)> {
         let mut groups_of: BTreeMap<&Holder, Vec<usize>> = BTreeMap::new();
         for (group, holders) in self.by_holders.keys().enumerate() {
@@ -205,23 +205,23 @@ impl Waiting {
 
     fn sizes(&self) -> impl Iterator<Item = Size> {
         let groups = self.by_holders.iter();
-        groups.map(|(holders, batches)| Size::of(holders, batches))
+        groups.map(|(holders, runs)| Size::of(holders, runs))
     }
 
     fn size(&self) -> Size {
         Size::sum(self.sizes())
     }
 
-    /// Sorts the batches into the lists of their partitions.
-    fn list_batches(&mut self) {
+    /// Sorts the runs into the lists of their partitions.
+    fn list_runs(&mut self) {
         let mut lists: BTreeMap<TopicPartition, Vec<_>> = BTreeMap::new();
         for it in self.by_holders.values().flatten() {
-            lists.entry(it.partition).or_default().push(it.batch);
+            lists.entry(it.partition).or_default().push(it.run);
         }
         for (tp, kept) in &mut self.batches {
             let mut list = lists.remove(tp).unwrap_or_default();
-            list.sort_unstable_by_key(|batch| batch.base_offset);
-            kept.batches = Arc::new(list);
+            list.sort_unstable_by_key(|run| run.base_offset);
+            kept.runs = Arc::new(list);
         }
     }
 }

@@ -68,6 +68,12 @@ impl Site {
         reader.is_none_or(|it| it.keeps(position.partition, position.offset))
     }
 
+    /// Whether a frame is so old that records may have been removed from it.
+    pub fn may_have_reduced(&self, frame: u64) -> bool {
+        let reader = self.shared().reader();
+        reader.is_some_and(|it| frame < it.first_index())
+    }
+
     /// The cause under which a reader counts messages that it missed in some of these topics.
     pub async fn cause_of_removal(&self, topics: Vec<TopicId>) -> LossCause {
         let is_overwritten = self.ask(move |state| {

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use edge_log::KeptBatch;
+use edge_log::KeptRun;
 
 use super::*;
 use crate::model::Level;
 use crate::model::state::ClientChange;
-use crate::model::waiting::{Findings, Holder, WaitingBatch};
+use crate::model::waiting::{Findings, Holder, WaitingRun};
 
 /// A search of these frames, which have ten offsets of each topic. Batches of topic 1 wait for the
 /// clients that are named, separated by spaces, and are given by their offset and their size.
@@ -23,11 +23,11 @@ pub(super) fn findings<'a>(
     };
     for (clients, base_offset, bytes) in batches {
         let holders = clients.split(' ').map(|id| Holder::Client(id.into()));
-        let group = found.batches.entry(holders.collect()).or_default();
-        group.push(WaitingBatch {
+        let group = found.runs.entry(holders.collect()).or_default();
+        group.push(WaitingRun {
             frame: base_offset as u64 / 10,
             partition: tp(1),
-            batch: KeptBatch {
+            run: KeptRun {
                 base_offset,
                 offsets: 1,
                 bytes,
@@ -75,7 +75,7 @@ fn searched<'a>(end: u64, batches: impl IntoIterator<Item = (&'a str, i64, u32)>
 }
 
 fn kept_offsets(waiting: &Waiting) -> Vec<i64> {
-    let batches = waiting.batches[&tp(1)].batches.iter();
+    let batches = waiting.batches[&tp(1)].runs.iter();
     batches.map(|it| it.base_offset).collect()
 }
 
