@@ -286,7 +286,7 @@ fn filters_of_one_client_are_bounded_by_their_bytes_and_what_is_refused_is_told(
     let limit = Limit::passed("mqtt.subscription_bytes_max", 5 * 65_535, 256 << 10);
     assert_eq!(refusals.len(), 1);
     assert_eq!((refusals[0].limit, refusals[0].count), (Some(limit), 1));
-    assert_eq!(protocol.take_refusals().into_iter().count(), 0);
+    assert_eq!(protocol.take_refusals().len(), 0);
 }
 
 #[test]
