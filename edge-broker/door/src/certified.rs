@@ -1,6 +1,7 @@
 //! What a client's certificate proves, and how the removal of its user ends that. Does no I/O.
 //!
-//! Each removal draws a random number for the name, and all of those together give its present mark.
+//! Each removal draws a random number for the name, and all of those together give its present
+//! mark.
 //! `certificate client` writes that into the subject, and a certificate without it is older than
 //! a removal. So no clock is involved, and nobody has to know which certificates exist.
 

@@ -269,8 +269,8 @@ impl Expr {
         }
     }
 
-    /// Whether this `WHEN` reads a metric that has no value, or an aggregate that has got none. Like
-    /// a NaN, that must not lead to a later branch, which may switch a machine on.
+    /// Whether this `WHEN` reads a metric that has no value, or an aggregate that has got none.
+    /// Like a NaN, that must not lead to a later branch, which may switch a machine on.
     fn reads_void_metric(&self, row: &Row<'_>) -> bool {
         let is_void = |part: &Expr| match part {
             // Of all that a metric has, only its value can be `null`.

@@ -224,8 +224,8 @@ impl Deadband {
         }
     }
 
-    /// Encodes the current fields, to be stored with a pending output. The timestamp is the output's
-    /// own time or 0, and one more byte at the end marks it as partial.
+    /// Encodes the current fields, to be stored with a pending output. The timestamp is the
+    /// output's own time or 0, and one more byte at the end marks it as partial.
     pub fn snapshot(&self, dating: Dating) -> Vec<u8> {
         let mut snapshot = self.current(dating.own_time_ms.unwrap_or(0)).encode();
         snapshot.extend(dating.partial.map(|_| 1));

@@ -285,8 +285,8 @@ pub enum Control {
         /// The cause under which unforwarded records count as lost, if they do.
         loss: Option<LossCause>,
     },
-    /// Like [`Overwritten`](Control::Overwritten), but messages that wait for sessions stay in their
-    /// frames, as after [`Thinned`](Control::Thinned).
+    /// Like [`Overwritten`](Control::Overwritten), but messages that wait for sessions stay in
+    /// their frames, as after [`Thinned`](Control::Thinned).
     OverwrittenAround {
         /// New start of each partition.
         starts: Vec<(TopicPartition, i64)>,
