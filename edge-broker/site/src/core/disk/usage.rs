@@ -41,6 +41,7 @@ impl Disk {
         self.filesystem_full = self.usage.filesystem_full;
         let mut wanted_bytes = replica.config.site.store.wanted_bytes();
         self.update_search(replica);
+        self.search.check_progress(now, false);
         self.limit_waiting(now, replica);
         if let Some(shortage) = self.usage.shortage {
             // A small log must not lose much of its history only to have space in advance.
@@ -136,7 +137,9 @@ impl Disk {
         let (mut append_bytes_left, mut own_bytes_left) =
             (own.append_bytes_left, own.own_bytes_left);
         let mut wanted_bytes = config.wanted_bytes();
+        let mut is_peer_full = false;
         for peer in peers {
+            is_peer_full |= peer.append_bytes_left == 0;
             // A peer's figures lag behind, so its space is estimated from the size of this log.
             let store = with_limit(peer.bytes_max);
             let left = store.append_bytes_left(own.bytes_used);
@@ -156,6 +159,7 @@ impl Disk {
             return None;
         }
         self.tightened_at_ms = now.mono_ms;
+        self.search.check_progress(now, is_peer_full);
         self.cover_slices(replica, out);
         let mut usage = self.usage.clone();
         (usage.append_bytes_left, usage.own_bytes_left) = (append_bytes_left, own_bytes_left);

@@ -17,6 +17,9 @@ use crate::core::{Outbox, Replica};
 use crate::model::waiting::{Findings, first_frame_of_sessions};
 use crate::model::{Level, Now, State};
 
+/// A search that has got no further for this long is stalled.
+const STALL_MS: u64 = 3000;
+
 /// The state of the search.
 #[derive(Default)]
 pub(super) struct Search {
@@ -24,6 +27,8 @@ pub(super) struct Search {
     end: u64,
     /// The last frame of the slices that a full log is about to take from.
     horizon: u64,
+    /// Since when frames have been wanted, and none were reported.
+    idle_since_ms: Option<u64>,
     pub(super) found: Waiting,
     /// The batches that the store was last told to keep.
     kept: KeptBatches,
@@ -33,6 +38,13 @@ impl Search {
     /// Whether the search has yet to reach frames that could be deleted.
     pub(super) fn is_behind(&self) -> bool {
         self.end > self.found.frames.end
+    }
+
+    /// Notes since when the search has been idle, and whether a gateway without room waits for it.
+    pub(super) fn check_progress(&mut self, now: Now, is_peer_full: bool) {
+        let since_ms = self.idle_since_ms.unwrap_or(now.mono_ms);
+        self.idle_since_ms = self.is_behind().then_some(since_ms);
+        self.found.holds_up_peer = is_peer_full && now.mono_ms >= since_ms + STALL_MS;
     }
 }
 
@@ -92,6 +104,7 @@ impl Disk {
     ) {
         let frames = self.frames_to_search();
         if frames.is_some_and(|it| it.start == found.frames.start) {
+            self.search.idle_since_ms = None;
             self.search.found.handle_findings(found);
             self.search.found.follow(&replica.state);
             self.limit_waiting(now, replica);

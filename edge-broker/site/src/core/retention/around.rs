@@ -29,7 +29,7 @@ impl Planner<'_> {
                 self.take_slice(parts, reach);
             } else if last_index < self.waiting.frames.end {
                 self.thin_slice(parts, reach);
-            } else if self.situation.waited && self.freed_bytes == 0 {
+            } else if self.waiting.holds_up_peer || self.situation.waited && self.freed_bytes == 0 {
                 self.take_slice(parts, reach);
             } else {
                 self.awaits_search = true;

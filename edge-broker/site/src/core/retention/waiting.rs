@@ -1,7 +1,7 @@
 //! Collects what the search for waiting messages finds, and chooses the sessions that are spared.
 //!
-//! Each frame is searched once. A run of records is forgotten when the state says that all its readers have
-//! passed it, so every gateway of a site comes to its list by itself.
+//! Each frame is searched once. A run of records is forgotten when the state says that all its
+//! readers have passed it, so every gateway of a site comes to its list by itself.
 //!
 //! | the space is short in | what stays | beyond [`ENTRIES_MAX`], and for a transaction |
 //! |---|---|---|
@@ -25,6 +25,8 @@ const ENTRIES_MAX: usize = 1 << 16;
 pub(crate) struct Waiting {
     /// Whether other files fill the filesystem, so that no session may lose a message.
     pub is_shortage: bool,
+    /// Whether the search has got no further for seconds, and another gateway has no room.
+    pub holds_up_peer: bool,
     /// The frames that were searched. Nothing waits in earlier ones.
     pub frames: Range<u64>,
     /// The records that stay, and how far that is known for each partition.
